@@ -608,7 +608,8 @@ pub(crate) fn existing_file(text: &str) -> Result<PathBuf, String> {
     std::path::absolute(text)
         .ok()
         .filter(|_| Path::new(text).is_file())
-        .ok_or_else(|| format!("there is no file {text:?}"))
+        // The text may be a passphrase or a PIN that was typed at the wrong prompt.
+        .ok_or_else(|| "there is no such file".to_owned())
 }
 
 #[cfg(test)]

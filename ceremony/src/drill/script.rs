@@ -138,8 +138,8 @@ fn domain_steps(set: &HolderSet) -> ScriptSection {
             m,
         )));
         entries.push(task(format!(
-            "recovery holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
-             passphrase; {AGREES}; name ...................."
+            "recovery holder {number} of {m} comes to the keyboard alone and enters their key file, passphrase and \
+             share file; {AGREES}; name ...................."
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
     }

@@ -115,8 +115,8 @@ fn steps(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
     entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
     for number in 1..=domain.threshold().m() {
         entries.push(task(format!(
-            "recovery holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
-             passphrase; {AGREES}; the screen says: accepted; name ....................",
+            "recovery holder {number} of {} comes to the keyboard alone and enters their key file, passphrase and \
+             share file; {AGREES}; the screen says: accepted; name ....................",
             domain.threshold().m()
         )));
     }

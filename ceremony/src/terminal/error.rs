@@ -49,8 +49,8 @@ pub enum PrompterError {
     /// A valid key, but the ceremony is not waiting for its holder.
     #[error("the key of {have} was decrypted, but {why}")]
     UnexpectedHolder { have: HolderName, why: String },
-    #[error("{0:?} is not a valid medium for a copy")]
-    NoMedium(String),
+    #[error("that is neither file nor paper")]
+    NoMedium,
     /// The holder lets the others go first, and is called again afterwards.
     #[error("the holder is not ready")]
     Postponed,
@@ -101,7 +101,7 @@ impl PrompterError {
             Self::Console(error) => error.remedy(),
             Self::OtherKey { .. } => Some("use the key file that matches the plan"),
             Self::UnexpectedHolder { .. } => Some("use the key file of a holder whose turn it is"),
-            Self::NoMedium(_) => Some("type file or paper"),
+            Self::NoMedium => Some("type file or paper"),
             Self::Postponed => Some("run this command again when everybody is ready"),
             Self::Declined | Self::NotShown(_) => None,
         }

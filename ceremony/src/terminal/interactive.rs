@@ -104,8 +104,7 @@ impl CeremonyPrompter for TerminalPrompter {
                 "" | "f" | "file" => return Ok(ShareMedium::File),
                 "p" | "paper" => return Ok(ShareMedium::Paper),
                 _ => {
-                    let error = PrompterError::NoMedium(answer);
-
+                    let error = PrompterError::NoMedium;
                     print_error(&error, error.remedy());
                 }
             }

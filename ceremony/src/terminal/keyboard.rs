@@ -9,15 +9,16 @@ use std::path::{Path, PathBuf};
 use base::plural::pluralise_with;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
-use quorum::{HolderKey, ShareIndex};
+use quorum::{HolderKey, HolderSet, ShareIndex};
 
 use super::error::ShareInputError;
-use super::share_request::{HolderShareRequest, SuppliedShare};
+use super::share_request::{HolderShareRequest, ShareCheckOutcome, SuppliedShare};
 use super::{HolderSlot, HolderTurn, PrompterError, prompts, screens};
 use crate::cli::dealt_shares::{OWN_COPY_REMEDY, may_drill};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::parse_path;
 use crate::keys::sharefile::DecryptedShare;
+use crate::unlock::file_search::share_beside_key;
 
 /// The keyboard that the holders share. It tracks whether somebody is at it, and which key files were used.
 #[derive(Debug, Default)]
@@ -147,50 +148,74 @@ impl SharedKeyboard {
         ))?;
         if let Some((share, pin_file)) = self.named.take_share(request) {
             terminal_io::print_line(&format!("Share file: {}", share.display()));
-            let open_share = |key: &HolderSecrets| {
-                prompts::open_share(prompts::decrypt(&share, key)?, pin_file.as_deref())
-            };
-            if let Some(supplied) = self.open(owner_of(&share, request), open_share)? {
-                return Ok(Some(supplied));
+            let offered = self.key_to_offer(owner_of(&share, request));
+            if let Some(path) = ask_key_file(offered, "Key file: ")?
+                && let Some(key) = self.open_key(path)?
+            {
+                let opened = prompts::decrypt(&share, &key)
+                    .and_then(|decrypted| prompts::open_share(decrypted, pin_file.as_deref()));
+                if let Some(share) = screens::allow_retry(opened)? {
+                    return Ok(Some(SuppliedShare { key, share }));
+                }
             }
         }
 
         loop {
-            let prompt = "Share file, or paper (Enter: no more holders): ";
-            let share = terminal_io::ask_path(prompt, RequiredInput::SHARE)?;
-            if share.is_empty() {
+            let offered = self.unopened_key_in(request.set);
+            let Some(path) = ask_key_file(offered, "Key file (Enter: no more holders): ")? else {
                 if terminal_io::confirm_abort()? {
                     return Ok(None);
                 }
-            } else if self.is_drill && !may_drill(share.as_ref(), HolderTurn::AtTerminal)? {
-                terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
-            } else if let Some(supplied) = self.open(owner_of(share.as_ref(), request), |key| {
-                prompts::open_answer(&share, key)
-            })? {
-                return Ok(Some(supplied));
+                continue;
+            };
+            let Some(key) = self.open_key(path)? else {
+                continue;
+            };
+
+            if request.set.holder_by_key(&key.public().sign_key).is_none() {
+                let stranger = ShareCheckOutcome::UnknownHolder(key.name().to_name(), request.kind);
+                screens::print_verdict(&stranger);
+            } else if let Some(share) = self.ask_for_share(&key, request.set)? {
+                return Ok(Some(SuppliedShare { key, share }));
             }
         }
     }
 
-    /// Asks for a key file, and opens a share of `owner` with it. `None` after a mistake. The holder can then try again,
-    /// or another can take over.
-    fn open(
-        &mut self,
-        owner: Option<&str>,
-        open_share: impl FnOnce(&HolderSecrets) -> Result<DecryptedShare, ShareInputError>,
-    ) -> Result<Option<SuppliedShare>, PrompterError> {
-        let default = self.key_to_offer(owner);
-        let offered = default.as_ref().map(|file| format!(" [{file}]"));
-        let prompt = format!("Key file{}: ", offered.unwrap_or_default());
-        let typed = terminal_io::ask_path(&prompt, RequiredInput::KEY_FILE)?;
-        let path = PathBuf::from(default.filter(|_| typed.is_empty()).unwrap_or(typed));
+    /// Asks for the passphrase of this key file. `None` after a mistake. The holder can then try again, or another can
+    /// take over.
+    fn open_key(&mut self, path: PathBuf) -> Result<Option<HolderSecrets>, PrompterError> {
+        let key = screens::open_named_key(&path)?;
+        if let Some(key) = &key {
+            self.opened.push((path, key.name().clone()));
+        }
+        Ok(key)
+    }
 
-        let Some(key) = screens::open_named_key(&path)? else {
-            return Ok(None);
-        };
-        self.opened.push((path, key.name().clone()));
-        let share = screens::allow_retry(open_share(&key))?;
-        Ok(share.map(|share| SuppliedShare { key, share }))
+    /// Opens the share of the holder who has just opened `key`. `None` if the holder gives up.
+    fn ask_for_share(
+        &self,
+        key: &HolderSecrets,
+        set: &HolderSet,
+    ) -> Result<Option<DecryptedShare>, PrompterError> {
+        // A drill tests only the copy that it reads, so the holder chooses that copy.
+        let mut found = share_beside_key(key, set).filter(|_| !self.is_drill);
+        while let Some(answer) = ask_share_file(found.take())? {
+            if self.is_drill && !may_drill(answer.as_ref(), HolderTurn::AtTerminal)? {
+                terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
+            } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
+                return Ok(Some(share));
+            }
+            terminal_io::print_line("Press Enter to let another holder go instead.");
+        }
+        Ok(None)
+    }
+
+    /// The first named key file that is called after a holder of `set`, and that nobody has opened.
+    fn unopened_key_in(&self, set: &HolderSet) -> Option<String> {
+        let holders = set.roster().iter();
+        let mut files = holders.filter_map(|holder| self.named.key_of(holder.name.as_str()));
+        let file = files.find(|file| self.opened.iter().all(|(path, _)| path != *file))?;
+        Some(file.display().to_string())
     }
 
     /// Which of the named key files to offer to this holder: the one that the holder has opened before, or the one that
@@ -232,6 +257,35 @@ impl NamedHolderFiles {
         let at = self.shares.iter().position(|(share, _)| is_due(share))?;
         Some(self.shares.remove(at))
     }
+}
+
+/// Asks for a key file, with the prompt `otherwise` if none is `offered`. `None` for an empty answer to that prompt.
+fn ask_key_file(
+    offered: Option<String>,
+    otherwise: &str,
+) -> Result<Option<PathBuf>, PrompterError> {
+    let prompt = match &offered {
+        Some(file) => format!("Key file [{file}]: "),
+        None => otherwise.to_owned(),
+    };
+    let typed = prompts::ask_file(&prompt, &[], RequiredInput::KEY_FILE)?;
+    let answer = if typed.is_empty() {
+        offered
+    } else {
+        Some(typed)
+    };
+    Ok(answer.map(PathBuf::from))
+}
+
+/// Asks for a share, unless the tool has `found` it. `None` for an empty answer.
+pub(crate) fn ask_share_file(found: Option<PathBuf>) -> Result<Option<String>, PrompterError> {
+    if let Some(file) = found {
+        return Ok(Some(prompts::announce_share(&file)));
+    }
+
+    let words = [prompts::ON_PAPER];
+    let typed = prompts::ask_file("Share file, or paper: ", &words, RequiredInput::SHARE)?;
+    Ok(Some(typed).filter(|typed| !typed.is_empty()))
 }
 
 /// The holder to whom a share belongs, if the name of its file tells.

@@ -98,12 +98,9 @@ pub(super) fn read_back(
     may_step_back: bool,
 ) -> Result<PaperShare, PrompterError> {
     loop {
-        let read = match terminal_io::ask_path(
-            "Scan file, or Enter to type the words: ",
-            RequiredInput::PAPER_SHARE,
-        )?
-        .as_str()
-        {
+        let prompt = "Scan file, or Enter to type the words: ";
+        let typed = prompts::ask_file(prompt, &[screens::LATER], RequiredInput::PAPER_SHARE)?;
+        let read = match typed.as_str() {
             "" => prompts::type_page(),
             screens::LATER if may_step_back => return Err(PrompterError::Postponed),
             scan => paper::read(scan.as_ref()).map_err(ShareInputError::from),

@@ -6,7 +6,6 @@
 use std::path::{Path, PathBuf};
 
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
-use operator_protocol::holder::HolderName;
 use zeroize::Zeroizing;
 
 use super::error::{PrompterError, ShareInputError};
@@ -52,7 +51,10 @@ impl PracticeTerminal {
         if typed.eq_ignore_ascii_case(screens::LATER) {
             return Err(PrompterError::Postponed);
         }
-        ask_for_passphrase(if typed.is_empty() { &file } else { &typed })
+
+        // An answer that names no file may be the holder's real passphrase.
+        let is_file = Path::new(&typed).is_file();
+        ask_for_passphrase(if is_file { &typed } else { &file })
     }
 
     pub(crate) fn turn(&mut self) -> HolderTurn {
@@ -122,8 +124,9 @@ impl PracticeTerminal {
         );
         print_wrapped("", &text);
 
+        ask_for_passphrase(&format!("{name}.holder"))?;
         let decrypted = loop {
-            if let Some(decrypted) = screens::allow_retry(ask_for_share(name, key, file))? {
+            if let Some(decrypted) = screens::allow_retry(ask_for_share(key, file))? {
                 break decrypted;
             }
         };
@@ -137,21 +140,20 @@ impl PracticeTerminal {
 }
 
 /// Asks the holder for a share, and opens it except for any PIN layer.
-fn ask_for_share(
-    name: &HolderName,
-    key: &HolderSecrets,
-    file: &Path,
-) -> Result<ShareFileContents, ShareInputError> {
-    let typed = terminal_io::ask_path(
-        "Share file, or paper [your first copy]: ",
-        RequiredInput::SHARE,
-    )?;
-    ask_for_passphrase(&format!("{name}.holder"))?;
-    match typed.as_str() {
-        "" => prompts::decrypt(file, key),
-        prompts::ON_PAPER => prompts::decrypt_answer(&typed, key),
-        // The file name is enough, because all shares are in one directory.
-        path => prompts::decrypt(&file.with_file_name(path), key),
+fn ask_for_share(key: &HolderSecrets, file: &Path) -> Result<ShareFileContents, ShareInputError> {
+    loop {
+        let prompt = "Share file, or paper [your first copy]: ";
+        let typed = terminal_io::ask_path(prompt, RequiredInput::SHARE)?;
+        let path = match typed.as_str() {
+            "" => return prompts::decrypt(file, key),
+            prompts::ON_PAPER => return prompts::decrypt_answer(&typed, key),
+            // The file name is enough, because all shares are in one directory.
+            name => file.with_file_name(name),
+        };
+
+        if prompts::check_typed_path(&path.to_string_lossy()) {
+            return prompts::decrypt(&path, key);
+        }
     }
 }
 

@@ -1,5 +1,8 @@
-//! Prompts for a share's PIN and for the words of a page. PINs are not echoed. After a typo, only that line of words is
-//! asked for again.
+//! Prompts for a file, for a share's PIN and for the words of a page. PINs are not echoed. After a typo, only that line
+//! of words is asked for again.
+//!
+//! Every command asks a holder in the same order: key file, passphrase, share, PIN. So habit leads nobody to type a
+//! passphrase at a prompt that shows it.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
@@ -23,6 +26,50 @@ pub const PLUGIN_DIALOGUE: AgePluginPrompts = AgePluginPrompts {
     ask: |prompt| terminal_io::ask(prompt, RequiredInput::PLUGIN).ok(),
     ask_secret: |prompt| terminal_io::ask_secret(prompt, RequiredInput::PLUGIN).ok(),
 };
+
+/// Asks until the answer is empty, one of these `words`, or the path of something that exists.
+///
+/// Any other answer may be a passphrase. It never reaches the caller, so no error or record can repeat it.
+pub fn ask_file(
+    prompt: &str,
+    words: &[&str],
+    required: RequiredInput,
+) -> Result<String, PromptError> {
+    loop {
+        let typed = terminal_io::ask_path(prompt, required)?;
+        if let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(&typed)) {
+            return Ok((*word).to_owned());
+        }
+        if typed.is_empty() || check_typed_path(&typed) {
+            return Ok(typed);
+        }
+    }
+}
+
+/// Whether something exists at the path that a person has typed. If not, says so without repeating the path.
+pub fn check_typed_path(typed: &str) -> bool {
+    match Path::new(typed).metadata() {
+        Ok(_) => return true,
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => terminal_io::print_error(
+            &"you have no permission to open that file",
+            Some("check the permissions of its folder"),
+        ),
+        Err(_) => terminal_io::print_error(
+            &"there is no such file",
+            Some(
+                "type the file's path. If you typed your passphrase and somebody saw it, change it later with \
+                 `dta holder passphrase`",
+            ),
+        ),
+    }
+    false
+}
+
+/// Shows the share that the tool has found, in place of the prompt for it. Returns it as the answer to that prompt.
+pub(crate) fn announce_share(file: &Path) -> String {
+    terminal_io::print_stderr(&format!("Share file: {}\n", file.display()));
+    file.display().to_string()
+}
 
 /// Opens the share. Its PIN, if any, comes from `pin_file` or the terminal. At the terminal an empty line gives up.
 ///

@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 use super::ShareInputError;
 use super::error::PrompterError;
 use super::prompter::HolderSlot;
+use super::prompts::ask_file;
 use super::share_request::ShareCheckOutcome;
 use crate::keys::paper::PaperShareFiles;
 use crate::keys::passphrase::{Passphrase, PassphraseError};
@@ -107,10 +108,9 @@ pub fn ask_for_key(
     check: impl Fn(&HolderSecrets) -> Result<(), PrompterError>,
 ) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
     loop {
-        let typed = terminal_io::ask_path(prompt, RequiredInput::KEY_FILE)?;
+        let typed = ask_file(prompt, &[LATER], RequiredInput::KEY_FILE)?;
         let path = match (typed.as_str(), default) {
-            ("", None) => return Ok(None),
-            (word, _) if word.eq_ignore_ascii_case(LATER) => return Ok(None),
+            ("", None) | (LATER, _) => return Ok(None),
             ("", Some(path)) | (path, _) => PathBuf::from(path),
         };
 

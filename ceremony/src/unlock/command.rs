@@ -27,7 +27,7 @@ use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, sc
 
 /// Give one holder's share to a sealed authority.
 ///
-/// Without flags it shows which D-TA is asking, lists the files that it finds, and prompts for the passphrase.
+/// Without flags it shows which D-TA is asking, prompts for the key file and its passphrase, and finds the share.
 ///
 /// The tool decrypts the share locally, checks it against the authority, and encrypts it to the session. The share
 /// never leaves this machine in the clear. Remote holders use `dta answer`. Exits with 0 if the share was accepted and
@@ -173,8 +173,8 @@ impl ShareResponder<'_> {
     ) -> Result<Value> {
         let (_, envelope, asked) = self.answer(key, share)?;
         self.output.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
-            "Wrote {file}. Only this authority's session can read the share in it. Send it to the operator over any \
-             channel before the session ends."
+            "Wrote {file}. Send it to the operator before the request expires. Any channel will do, because only the \
+             D-TA can decrypt it."
         )])
     }
 

@@ -3,9 +3,10 @@
 use std::collections::{HashSet, VecDeque};
 use std::path::{Path, PathBuf};
 
-use quorum::{Holder, ManifestChain};
+use base::files::low_level::parent_directory;
+use quorum::{Holder, HolderSet};
 
-use crate::keys::paper;
+use crate::keys::{HolderSecrets, paper};
 
 /// Deep enough for `/run/media/USER/STICK/folder/file`.
 const MAX_DEPTH: usize = 4;
@@ -22,6 +23,17 @@ impl FileSearchResults {
         let files = self.0.iter().map(PathBuf::as_path);
         files.filter(move |file| file.extension().is_some_and(|found| found == ending))
     }
+
+    /// The shares that are named for this key's holder in `set`, and then those that somebody has renamed.
+    pub(crate) fn shares_for(&self, key: &HolderSecrets, set: &HolderSet) -> Vec<&Path> {
+        let own = set.holder_by_key(&key.public().sign_key);
+        let is_renamed = |file: &Path| paper::parse_path(file).is_none();
+
+        let mut shares = Vec::from_iter(self.with_extension("share"));
+        shares.retain(|file| is_renamed(file) || is_named_for(file, set, own));
+        shares.sort_by_key(|file| is_renamed(file));
+        shares
+    }
 }
 
 /// Searches the folders `near`, the current one, the home directory and removable media.
@@ -36,14 +48,16 @@ pub(crate) fn find_files<'a>(near: impl IntoIterator<Item = &'a Path>) -> FileSe
         .chain(["/media", "/run/media", "/mnt"].map(PathBuf::from));
 
     let mut seen = HashSet::new();
-    let files = places.flat_map(walk).filter(|file| {
-        file.canonicalize()
-            .is_ok_and(|real| real.is_file() && seen.insert(real))
-    });
+    let files = places
+        .flat_map(|place| walk(place, MAX_DEPTH))
+        .filter(|file| {
+            file.canonicalize()
+                .is_ok_and(|real| real.is_file() && seen.insert(real))
+        });
     FileSearchResults(files.collect())
 }
 
-fn walk(place: PathBuf) -> Vec<PathBuf> {
+fn walk(place: PathBuf, max_depth: usize) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut left = MAX_ENTRIES;
     let mut directories = VecDeque::from([(place, 1)]);
@@ -66,7 +80,7 @@ fn walk(place: PathBuf) -> Vec<PathBuf> {
             }
             if ENDINGS.iter().any(|ending| name.ends_with(ending)) {
                 found.push(entry.path());
-            } else if depth < MAX_DEPTH && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            } else if depth < max_depth && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 directories.push_back((entry.path(), depth + 1));
             }
         }
@@ -74,10 +88,33 @@ fn walk(place: PathBuf) -> Vec<PathBuf> {
     found
 }
 
-/// Whether a share's file name has the current set, and the holder's index if that is known.
-pub(crate) fn is_named_for(file: &Path, chain: &ManifestChain, holder: Option<&Holder>) -> bool {
+/// Whether a share's file name has this set, and the holder's index if that is known.
+pub(crate) fn is_named_for(file: &Path, set: &HolderSet, holder: Option<&Holder>) -> bool {
     paper::parse_path(file).is_some_and(|name| {
-        name.set_id == chain.current().unlock.set_id()
-            && holder.is_none_or(|holder| holder.index == name.index)
+        name.set_id == set.set_id() && holder.is_none_or(|holder| holder.index == name.index)
     })
+}
+
+/// The one copy among `files` of the share that `key` has in `set`. Copies with different names may have different
+/// PINs, so only their holder can choose between them.
+pub(crate) fn identify_share<'f>(
+    files: &[&'f Path],
+    key: &HolderSecrets,
+    set: &HolderSet,
+) -> Option<&'f Path> {
+    let holder = set.holder_by_key(&key.public().sign_key)?;
+    let mut own = files
+        .iter()
+        .filter(|file| is_named_for(file, set, Some(holder)));
+    let first = own.next()?;
+    own.all(|other| other.file_name() == first.file_name())
+        .then_some(*first)
+}
+
+/// Like [`identify_share`], in the folder of the key file. On a machine that holders share, other folders are not this
+/// holder's.
+pub(crate) fn share_beside_key(key: &HolderSecrets, set: &HolderSet) -> Option<PathBuf> {
+    let beside = FileSearchResults(walk(parent_directory(key.file()?).to_owned(), 1));
+    let shares = Vec::from_iter(beside.with_extension("share"));
+    identify_share(&shares, key, set).map(Path::to_owned)
 }

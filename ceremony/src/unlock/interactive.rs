@@ -1,4 +1,4 @@
-//! `dta unlock` without flags: explains the request, and lets the holder pick a key and a share from a list.
+//! `dta unlock` without flags: explains the request, lets the holder pick a key, and finds the share.
 
 use std::path::{Path, PathBuf};
 
@@ -10,8 +10,8 @@ use quorum::{Holder, ManifestChain, ShareCollector};
 
 use super::command::UnlockArgs;
 use super::file_search;
+use crate::keys::HolderSecrets;
 use crate::keys::sharefile::DecryptedShare;
-use crate::keys::{HolderSecrets, paper};
 use crate::terminal::{PrompterError, ShareCheckOutcome, SuppliedShare, prompts, screens};
 
 const FILES: RequiredInput = RequiredInput {
@@ -28,11 +28,7 @@ pub(super) fn ask_for_key_and_share(args: &UnlockArgs) -> Result<(PathBuf, Suppl
     args.source.precheck()?;
 
     let (status, chain) = ensure_sealed(&args.socket)?;
-    let dialogue = UnlockDialogue {
-        chain,
-        status,
-        files: file_search::find_files([]),
-    };
+    let dialogue = UnlockDialogue { chain, status };
 
     let _quiet = EchoOffGuard::begin();
     dialogue.introduce();
@@ -65,7 +61,6 @@ pub(super) fn ensure_sealed(socket: &OperatorSocketArgs) -> Result<(StatusReport
 struct UnlockDialogue {
     chain: ManifestChain,
     status: StatusReport,
-    files: file_search::FileSearchResults,
 }
 
 impl UnlockDialogue {
@@ -129,11 +124,12 @@ impl UnlockDialogue {
                         .is_some_and(|stem| stem == holder.name.as_str())
             })
         };
-        let mut offered: Vec<_> = self.files.with_extension("holder").collect();
+        let found = file_search::find_files([]);
+        let mut offered: Vec<_> = found.with_extension("holder").collect();
         offered.sort_by_key(|file| !is_awaited(file));
 
         loop {
-            let path = PathBuf::from(choose("Key file", &offered)?);
+            let path = PathBuf::from(choose("Key file", &offered, &[])?);
             if let Some(key) = screens::open_named_key(&path)?
                 && screens::allow_retry(self.expected_holder(&key))?.is_some()
             {
@@ -143,21 +139,17 @@ impl UnlockDialogue {
     }
 
     fn ask_for_share(&self, key: &HolderSecrets) -> Result<DecryptedShare, PrompterError> {
-        let own = (
-            self.chain.current().unlock.set_id(),
-            self.expected_holder(key)?.index,
-        );
-        let place = |file: &Path| paper::parse_path(file).map(|name| (name.set_id, name.index));
-        // A renamed file may still be the right one.
-        let mut offered: Vec<_> = self
-            .files
-            .with_extension("share")
-            .filter(|file| place(file).is_none_or(|place| place == own))
-            .collect();
-        offered.sort_by_key(|file| place(file).is_none());
+        self.expected_holder(key)?;
+        let set = &self.chain.current().unlock;
+        let found = file_search::find_files(key.file().and_then(Path::parent));
+        let offered = found.shares_for(key, set);
+        let mut identified = file_search::identify_share(&offered, key, set);
 
         loop {
-            let answer = choose("Share file, or paper", &offered)?;
+            let answer = match identified.take() {
+                Some(file) => prompts::announce_share(file),
+                None => choose("Share file, or paper", &offered, &[prompts::ON_PAPER])?,
+            };
             if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
                 match ShareCheckOutcome::offer(&mut ShareCollector::new(&self.chain), key, &share) {
                     share_check if share_check.is_accepted() => return Ok(share),
@@ -168,8 +160,12 @@ impl UnlockDialogue {
     }
 }
 
-/// Lets the holder pick a listed file by number, or type something else.
-pub(crate) fn choose(what: &str, offered: &[&Path]) -> Result<String, PrompterError> {
+/// Lets the holder pick a listed file by number, or type the path of another, or one of these `words`.
+pub(crate) fn choose(
+    what: &str,
+    offered: &[&Path],
+    words: &[&str],
+) -> Result<String, PrompterError> {
     for (number, file) in (1..=MAX_CHOICES).zip(offered) {
         // Like the prompt, this goes to standard error. Standard output may carry an answer.
         terminal_io::print_stderr(&format!("  {number:>2}  {}\n", file.display()));
@@ -187,10 +183,15 @@ pub(crate) fn choose(what: &str, offered: &[&Path]) -> Result<String, PrompterEr
         } else {
             typed.parse::<usize>().ok()
         };
-        match number.and_then(|number| offered.get(number.checked_sub(1)?)) {
-            Some(file) => return Ok(file.display().to_string()),
-            None if typed.is_empty() => {}
-            None => return Ok(typed),
+
+        if let Some(file) = number.and_then(|number| offered.get(number.checked_sub(1)?)) {
+            return Ok(file.display().to_string());
+        }
+        if let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(&typed)) {
+            return Ok((*word).to_owned());
+        }
+        if !typed.is_empty() && prompts::check_typed_path(&typed) {
+            return Ok(typed);
         }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn find_own_share(
     let found = file_search::find_files(key.file().and_then(Path::parent));
     let own = chain.current().unlock.holder_by_key(&key.public().sign_key);
     let mut files = Vec::from_iter(found.with_extension("share"));
-    files.sort_by_key(|file| !is_named_for(file, chain, own));
+    files.sort_by_key(|file| !is_named_for(file, &chain.current().unlock, own));
 
     let mut stray = None;
     for file in files {

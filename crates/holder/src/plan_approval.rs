@@ -3,6 +3,7 @@
 //! People sign the SHA-256 of the plan file, and an editor can change that hash without changing a word. So a file has two
 //! forms: as it is, and tidied back to what `dta ceremony plan` wrote.
 
+use base::plural::pluralise_with;
 use base::text::{self, NotPlainText};
 use operator_protocol::approval::{ApprovableDocument, SignApprovalError, SignedApproval};
 use operator_protocol::holder::HolderPublicKeys;
@@ -153,8 +154,9 @@ fn detail_lines(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     for (kind, set) in plan.sets() {
         let copies = set.copies;
         lines.push(ReviewLine::text(format!(
-            "the {} shares (copies of each: {copies}) are encrypted to",
-            kind.adjective()
+            "each {} share has {}, encrypted to its holder's key:",
+            kind.adjective(),
+            pluralise_with(copies, "copy", "copies")
         )));
         for (holder, number) in set.holders.iter().zip(1..) {
             lines.push(ReviewLine::entry(

@@ -390,6 +390,7 @@ impl CeremonyPlanner<'_> {
                         people.push(self.new_holder(&name, None)?);
                     }
                 }
+                _ if !ceremony::terminal::prompts::check_typed_path(&typed) => {}
                 _ => match read_public_files(&[PathBuf::from(&typed)]) {
                     Ok(_) => people.push(typed.into()),
                     Err(error) => {

@@ -117,9 +117,9 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     terminal.expect("error: only 1 holder of the new set is here; 2 are needed");
     answer_attendance(&mut terminal, &["y"; 3]);
     let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
-    terminal.answer("no more holders):", &share("ann"));
-    terminal.answer("Key file:", "ann.holder");
+    terminal.answer("no more holders):", "ann.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Share file, or paper:", &share("ann"));
     terminal.answer("[y/N]", "n");
     terminal.answer("Press Enter, then leave", "");
     come_with_shares(&mut terminal, &dta, &["bea", "cleo"], ("admin-1", true));
@@ -225,12 +225,9 @@ fn come_with_shares(
     for (at, holder) in holders.iter().enumerate() {
         let share = share_of(dta, holder, directory);
         let share = share.strip_prefix(dta.path("")).unwrap();
-        terminal.answer(
-            "Share file, or paper (Enter: no more holders):",
-            &share.display().to_string(),
-        );
-        terminal.answer("Key file:", &format!("{holder}.holder"));
+        terminal.answer("no more holders):", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.answer("Share file, or paper:", &share.display().to_string());
         if holders[..at].contains(holder) {
             continue;
         }

@@ -67,7 +67,7 @@ fn file(dta: &Dta, name: &str, contents: impl AsRef<[u8]>) -> PathBuf {
 }
 
 /// The plan with its first two holders as approvers.
-fn with_approvers(plan: &str) -> String {
+pub(crate) fn with_approvers(plan: &str) -> String {
     let table: toml::Table = toml::from_str(plan).unwrap();
     let mut plan =
         format!("{plan}\n[approval]\nm = 2\nholders_approve = {HOLDERS_APPROVE_PHRASE:?}\n");

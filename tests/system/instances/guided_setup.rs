@@ -603,7 +603,6 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     for _ in ["ann", "ben"] {
         last.answer("Key file (a number", "")
             .answer("Passphrase for", PASSPHRASE);
-        last.answer("Share file, or paper", "");
         last.answer("Give your share? [y/N] ", "y");
     }
     last.expect("The trial D-TA east is unlocked.");

@@ -755,7 +755,7 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
         .answer("Forget the old log? [y/N] ", "y");
     attended
         .answer("Passphrase for", PASSPHRASE)
-        .answer("Share file, or paper", "");
+        .expect("Share file: ");
     attended
         .answer("Give your share? [y/N] ", "y")
         .expect("is restored and unlocked");

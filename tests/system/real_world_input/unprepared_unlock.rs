@@ -36,12 +36,29 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
         .answer("Passphrase for", "a slip")
         .answer("Passphrase for", PASSPHRASE);
     terminal
+        .expect("Share file: ")
         .expect("keys/night-unlock-night-holder-2-")
-        .answer("[1]:", "'out/*.share'")
-        .expect("is not encrypted to the key of");
-    terminal
-        .answer("[1]:", "")
         .answer("Give your share?", "Yes");
+    assert_contains(terminal.end().ok(), "\nunlocked\n");
+}
+
+#[test]
+fn a_holder_whose_share_is_damaged_is_asked_for_another_copy() {
+    let mut dta = Dta::initialise("torn", 1, 2);
+    dta.start();
+    dta.sh("cp $SHARE1 spare.share; truncate -s -20 $SHARE1")
+        .ok();
+    let mut terminal = dta.on_terminal("vt100", "unlock --socket operator.sock");
+    terminal
+        .answer("[1]:", &dta.key_name(1))
+        .answer("Passphrase for", PASSPHRASE);
+    terminal.expect("Share file: ").expect("is damaged");
+    terminal
+        .answer("[1]:", "'out/*-holder-2-*.share'")
+        .expect("error:");
+    terminal
+        .answer("[1]:", "spare.share")
+        .answer("Give your share?", "y");
     assert_contains(terminal.end().ok(), "\nunlocked\n");
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::*;
 use crate::common::shell_commands::assert_contains;
+use crate::holder_page::with_approvers;
 use crate::reshares::reshare_driver::ReshareDriver;
 
 /// A home directory with one holder's files.
@@ -21,12 +22,16 @@ impl HolderHome {
     }
 
     fn answer(&self) -> Pty {
+        self.run("answer request.txt")
+    }
+
+    fn run(&self, line: &str) -> Pty {
         let place = PtyOptions {
             directory: &self.0,
             environment: &[("HOME", self.0.to_str().unwrap())],
             term: "vt100",
         };
-        Pty::start(place, "answer request.txt")
+        Pty::start(place, line)
     }
 
     /// The one file whose name has this beginning and this end.
@@ -48,6 +53,13 @@ fn name_of(file: &Path) -> &str {
 /// What the holder is shown from here to the next question.
 fn up_to_the_question(terminal: &mut Pty) -> String {
     terminal.expect_any(&["[y/N] "]).expect("a question").1
+}
+
+/// Answers the three prompts with which every answer begins.
+fn open_key(terminal: &mut Pty, purpose: &str) {
+    terminal.answer("type the word:", purpose);
+    terminal.answer("Key file (a number or a path) [1]:", "");
+    terminal.answer("Passphrase for", PASSPHRASE);
 }
 
 /// The hashes, keys and ids on a screen.
@@ -73,18 +85,15 @@ fn an_unlock_needs_no_flag_and_keeps_its_hashes_for_whoever_asks() {
     let share = dta.share(2);
 
     let mut terminal = laptop.answer();
+    terminal
+        .answer("type the word:", "")
+        .answer("type the word:", "unlock");
     terminal.expect("1  ./home-holder-2.holder");
     terminal.answer("Key file (a number or a path) [1]:", name_of(&share));
-    terminal
-        .expect("is not a holder key file")
-        .answer("[1]:", "");
-    terminal.expect(&format!("1  ./{}\r\nShare file", name_of(&share)));
-    terminal.answer("[1]:", "home-holder-2.holder");
-    terminal
-        .expect("try: pass the file that ends in .share")
-        .answer("[1]:", "");
-    terminal.answer("type the word:", "unlock");
+    terminal.expect("holder key").answer("[1]:", MISPLACED);
+    assert_not_repeated(&mut terminal, "[1]:").type_line("");
     terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.expect(&format!("Share file: ./{}", name_of(&share)));
 
     let first = up_to_the_question(&mut terminal);
     assert_contains(&first, "home asks for: unlock");
@@ -104,9 +113,7 @@ fn an_unlock_needs_no_flag_and_keeps_its_hashes_for_whoever_asks() {
 
     // A second answer leaves the first alone.
     let mut terminal = laptop.answer();
-    terminal.answer("[1]:", "").answer("[1]:", "1");
-    terminal.answer("type the word:", "unlock");
-    terminal.answer("Passphrase for", PASSPHRASE);
+    open_key(&mut terminal, "unlock");
     terminal.expect("Nothing has changed since your last answer.");
     terminal.answer("[y/N]", "y");
     terminal.end().ok();
@@ -131,14 +138,11 @@ fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
         let laptop = HolderHome::with(&dta, &name, &Vec::from_iter(own.chain(sent.clone())));
 
         let mut terminal = laptop.answer();
-        terminal.answer("Key file (a number or a path) [1]:", "");
+        open_key(&mut terminal, "reshare");
         if old_share.is_some() {
-            terminal.answer(
-                "Old share file, or paper (a number or a path) [1]:",
-                "nowhere.share",
-            );
-            terminal.expect("error: ").answer("[1]:", "");
+            terminal.expect("Share file: ./home-unlock-");
         }
+        // The plan lies with the request, so it may be the operator's.
         terminal.expect("1  ./reshare.toml");
         terminal.answer(
             "The plan that you reviewed (a number or a path) [1]:",
@@ -147,10 +151,7 @@ fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
         terminal
             .expect("error: proxy.toml is not a plan")
             .answer("[1]:", "");
-        terminal.answer("type the word:", "reshare");
-        terminal
-            .answer("Passphrase for", PASSPHRASE)
-            .confirm_fingerprints(&dta);
+        terminal.confirm_fingerprints(&dta);
 
         // Only the holder can check the plan.
         let first = up_to_the_question(&mut terminal);
@@ -178,6 +179,114 @@ fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
     dta.sh("dta ceremony reshare --commit --out papers; dta lock")
         .ok();
     reshare.unlock(&[1, 2]);
+}
+
+#[test]
+fn the_request_alone_never_chooses_the_plan_that_a_holder_reviewed() {
+    let mut dta = Dta::initialise("home", 1, 1);
+    dta.start();
+    dta.unlock(&[1]);
+    let reshare = ReshareDriver::new(&dta, 1, 2);
+    reshare.write_plan();
+    let laptop = HolderHome::with(&dta, "laptop", &[]);
+    dta.sh(
+        "dta ceremony reshare reshare.toml --open; mkdir laptop/{stick,mail}
+        dta ceremony reshare --request --out laptop/mail/request.txt
+        cp holders/home-holder-1.holder $SHARE1 laptop/stick; cp reshare.toml laptop/mail",
+    )
+    .ok();
+    let begin = || {
+        let mut terminal = laptop.run("answer mail/request.txt");
+        open_key(&mut terminal, "reshare");
+        terminal
+    };
+    let question = "The plan that you reviewed (a number or a path) [1]:";
+
+    // Only the copy that came with the request is at hand.
+    begin().expect(question).kill();
+
+    // The holder has reviewed another version, which is offered first.
+    dta.sh("sed 's/home-new-2/home-new-3/' reshare.toml >laptop/stick/reviewed.toml")
+        .ok();
+    let mut terminal = begin();
+    terminal
+        .expect("1  ./stick/reviewed.toml")
+        .answer(question, "");
+    let refusal = terminal.end();
+    assert_eq!(refusal.code, 4, "{}", refusal.stdout);
+
+    // The holder has kept both versions.
+    dta.sh("cp reshare.toml laptop/stick").ok();
+    begin().expect(question).kill();
+
+    dta.sh("rm laptop/stick/reviewed.toml").ok();
+    let mut terminal = begin();
+    terminal.expect("Plan, beside your key file: ./stick/reshare.toml");
+    terminal.confirm_fingerprints(&dta);
+    terminal.answer("[y/N]", "y").answer("PIN:", "");
+    terminal.end().ok();
+}
+
+#[test]
+fn only_a_holder_who_approved_the_plan_is_not_asked_for_it() {
+    let mut dta = Dta::initialise("home", 1, 1);
+    dta.start();
+    dta.unlock(&[1]);
+    let reshare = ReshareDriver::new(&dta, 2, 3);
+    reshare.write_plan();
+    let plan = fs::read_to_string(dta.path("reshare.toml")).unwrap();
+    fs::write(dta.path("reshare.toml"), with_approvers(&plan)).unwrap();
+    dta.sh(
+        "for key in holders/home-holder-1.holder new-holders/home-new-2.holder; do
+            dta ceremony approve reshare.toml --holder-key $key --passphrase-file passphrase
+        done
+        dta ceremony reshare reshare.toml --open $(printf -- '--approval %s ' *.approval)
+        dta ceremony reshare --request --out request.txt",
+    )
+    .ok();
+
+    for (number, shown) in [
+        (2, "Plan, which you approved: ./reshare.toml"),
+        (3, "The plan that you reviewed ("),
+    ] {
+        let files = [
+            reshare.key(number),
+            dta.path("request.txt"),
+            dta.path("reshare.toml"),
+        ];
+        let mut terminal = HolderHome::with(&dta, &reshare.name(number), &files).answer();
+        open_key(&mut terminal, "reshare");
+        terminal.expect(shown).kill();
+    }
+}
+
+#[test]
+fn several_requests_need_no_flag_and_one_passphrase() {
+    let mut dta = Dta::initialise("home", 1, 1);
+    dta.start();
+    dta.sh("dta session open; dta session request --out request.txt; echo hello >other.txt")
+        .ok();
+    let files = [
+        dta.holder_key(1),
+        dta.share(1),
+        dta.path("request.txt"),
+        dta.path("other.txt"),
+    ];
+    let laptop = HolderHome::with(&dta, "laptop", &files);
+
+    let mut terminal = laptop.run("answer request.txt other.txt");
+    terminal.answer("type the word:", "drill");
+    let refusal = terminal.end().stdout;
+    assert_contains(&refusal, "answered 0 of 2 requests");
+    assert!(!refusal.contains("Key file"), "{refusal}");
+
+    let mut terminal = laptop.run("answer request.txt other.txt");
+    open_key(&mut terminal, "unlock");
+    terminal.answer("[y/N]", "y");
+    assert_contains(terminal.end().stdout, "answered 1 of 2 requests");
+    let answer = laptop.file("home-unlock-", ".txt");
+    dta.operator(&format!("session submit {answer:?}")).ok();
+    assert_eq!(dta.status()["state"], "unlocked");
 }
 
 #[test]

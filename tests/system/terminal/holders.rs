@@ -6,37 +6,30 @@ use crate::ceremonies::admin;
 use crate::ceremonies::admin_terminal::answer_attendance;
 use crate::storage::recover::RecoverableDta;
 
-const SHARE_PROMPT: &str = "Share file, or paper (Enter: no more holders):";
+const KEY_PROMPT: &str = "Key file (Enter: no more holders):";
 
-/// One holder's turn: share and key, and the passphrase as often as it is asked for.
-fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
+/// One holder's turn: key file, passphrase and share.
+fn come(terminal: &mut Pty, share: &str, key: &str) {
     terminal
-        .answer(SHARE_PROMPT, share)
-        .answer("Key file:", key);
-    for passphrase in passphrases {
-        terminal.answer("Passphrase for", passphrase);
-    }
+        .answer(KEY_PROMPT, key)
+        .answer("Passphrase for", PASSPHRASE)
+        .answer("Share file, or paper:", share);
 }
 
-/// One holder has forgotten the passphrase, and another's files are missing.
-fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
+/// The holder of `key` forgets the passphrase, types it at the wrong prompts, and finds no share.
+fn fail(terminal: &mut Pty, key: &str) {
     terminal.expect("Next holder, please.");
-    come(
-        terminal,
-        share,
-        key,
-        &[
-            WRONG_PASSPHRASE,
-            WRONG_PASSPHRASE,
-            WRONG_PASSPHRASE,
-            WRONG_PASSPHRASE,
-            "",
-        ],
-    );
-    for _ in 0..5 {
-        come(terminal, "nowhere.share", "nowhere.holder", &[]);
-        terminal.expect("error: cannot decrypt the key of nowhere.holder");
+    terminal.answer(KEY_PROMPT, key);
+    for _ in 0..4 {
+        terminal.answer("Passphrase for", WRONG_PASSPHRASE);
     }
+    terminal.answer("Passphrase for", "");
+
+    terminal.answer(KEY_PROMPT, MISPLACED);
+    assert_not_repeated(terminal, KEY_PROMPT).type_line(key);
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Share file, or paper:", MISPLACED);
+    assert_not_repeated(terminal, "Share file, or paper:").type_line("");
 }
 
 /// A D-TA with a recovery quorum of fred, gina and hans, sealed, and a backup of it.
@@ -62,29 +55,29 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let share = |index| fixture.share("domain", index);
     let drill = "ceremony drill --domain --backup one.backup";
     let mut terminal = dta.on_terminal("vt100", drill);
-    terminal
-        .answer(SHARE_PROMPT, &share(1))
-        .answer("own copy? [y/N]", "n");
+    come(&mut terminal, &share(1), "fred.holder");
+    terminal.answer("own copy? [y/N]", "n");
     terminal.expect("try: copy the share").kill();
 
     // Without the transcript, the shares pass for the holders' own copies.
     dta.sh("mv out/transcript.json .").ok();
     let mut terminal = dta.on_terminal("vt100", drill);
-    two_fail(&mut terminal, &share(1), "fred.holder");
-    // A valid share from another set is refused by name, and nothing else is lost.
-    let unlock = fixture.share("unlock", 1);
+    fail(&mut terminal, "fred.holder");
+    // A holder of another set is refused by name, and nothing else is lost.
     let key = dta.key_name(1);
-    come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
+    come(&mut terminal, &share(2), "gina.holder");
     terminal.agree();
     terminal.expect("share 2 of gina is accepted");
     terminal.answer("Press Enter, then leave the keyboard.", "");
     terminal.expect("1 of 2 shares accepted");
     terminal
-        .answer(SHARE_PROMPT, "")
+        .answer(KEY_PROMPT, "")
         .answer("the operator types end:", "");
-    come(&mut terminal, &unlock, &key, &[PASSPHRASE]);
+    terminal
+        .answer(KEY_PROMPT, &key)
+        .answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: the key of passed-holder-1 does not belong to any holder of this");
-    come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
+    come(&mut terminal, &share(3), "hans.holder");
     terminal.agree();
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
@@ -100,11 +93,11 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let (name, value) = fixture.spare.environment();
     let spare = (name.to_str().unwrap(), value.to_str().unwrap());
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
-    two_fail(&mut terminal, &share(1), "fred.holder");
-    come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
+    fail(&mut terminal, "fred.holder");
+    come(&mut terminal, &share(2), "gina.holder");
     terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
+    come(&mut terminal, &share(3), "hans.holder");
     terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
     take_turn(&mut terminal, dta, 1);
@@ -130,11 +123,17 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     let mut terminal = dta.on_terminal("vt100", &arguments);
     // Ann is not here for her new share; the others take theirs without a PIN.
     answer_attendance(&mut terminal, &["n", "y", "y"]);
-    two_fail(&mut terminal, &share("ann"), "ann.holder");
-    come(&mut terminal, &share("bea"), "bea.holder", &[PASSPHRASE]);
+    fail(&mut terminal, "ann.holder");
+    come(&mut terminal, &share("bea"), "bea.holder");
     terminal.agree().answer("PIN:", "");
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    come(&mut terminal, &share("cleo"), "cleo.holder", &[PASSPHRASE]);
+    // Cleo's share lies beside her key file, so she is not asked for it.
+    dta.sh("mkdir stick; cp cleo.holder admin-1/*-cleo-*.share stick")
+        .ok();
+    terminal.answer(KEY_PROMPT, "stick/cleo.holder");
+    terminal
+        .answer("Passphrase for", PASSPHRASE)
+        .expect("Share file: stick/");
     terminal.agree().answer("PIN:", "");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");

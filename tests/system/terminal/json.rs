@@ -44,9 +44,9 @@ fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() 
     admin_terminal::answer_attendance(&mut terminal, &["y", "y", "n"]);
     for holder in ["ann", "bea"] {
         let share = admin::share_of(&dta, holder, "admin-1");
-        terminal.answer("(Enter: no more holders):", &share.display().to_string());
-        terminal.answer("Key file:", &format!("{holder}.holder"));
+        terminal.answer("(Enter: no more holders):", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.answer("Share file, or paper:", &share.display().to_string());
         terminal.agree().answer("PIN:", "");
         if holder == "ann" {
             terminal.answer("Press Enter", "");

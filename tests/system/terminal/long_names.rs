@@ -297,8 +297,9 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     long.shows(&[&officer[..], &["status"], &machine].concat(), &[]);
     let blue = share(&long, "admin", 1);
     let renew = [&officer[..], &["renew", "--out", "admin-2"], &machine].concat();
-    let mut answers = vec![YES, ("Share file", blue.as_str())];
+    let mut answers = vec![YES];
     answers.extend(turn(&admin));
+    answers.push(("Share file", blue.as_str()));
     answers.extend([YES, ("PIN:", "")]);
     long.shows(&renew, &answers);
 }

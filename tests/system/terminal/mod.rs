@@ -104,6 +104,19 @@ fn assert_no_secret(screen: &str) {
     }
 }
 
+/// A passphrase that a holder types at a prompt for a file.
+const MISPLACED: &str = "plums in the wrong basket";
+
+/// Asserts that only the terminal's echo shows [`MISPLACED`] before `prompt` comes again.
+#[track_caller]
+fn assert_not_repeated<'t>(terminal: &'t mut Pty, prompt: &str) -> &'t mut Pty {
+    terminal.expect(MISPLACED);
+    let (_, shown) = terminal.expect_any(&[prompt]).expect("the prompt again");
+    assert!(shown.contains("error: there is no such file"), "{shown}");
+    assert!(!shown.contains("plums"), "{shown}");
+    terminal
+}
+
 #[test]
 fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     let mut dta = Dta::before_the_ceremony("serial", 2, 2);
@@ -111,7 +124,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     terminal.expect("It is serial-holder-1's turn.");
     // A wrong path, someone else's key, a wrong passphrase, and input typed ahead while the passphrase is checked.
     terminal.answer("Key file [serial-holder-1.holder]:", "nowhere.holder");
-    terminal.expect("error: cannot decrypt the key of nowhere.holder");
+    terminal.expect("error: there is no such file");
     terminal.answer("Key file [", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: this key belongs to serial-holder-2; it is not the key that the plan");
@@ -120,7 +133,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     terminal.type_line(WRONG_PASSPHRASE).type_line(PASSPHRASE);
     terminal.expect("try: enter it again").agree();
     terminal.answer("a file, or on paper? [file]:", "stone");
-    terminal.expect("error: \"stone\" is not a valid medium for a copy");
+    terminal.expect("error: that is neither file nor paper");
     terminal.answer("a file, or on paper? [file]:", "file");
     terminal.expect("4 to 48 digits or a passphrase");
     terminal.expect("PIN:").expect_echo_off();

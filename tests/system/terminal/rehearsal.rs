@@ -17,8 +17,8 @@ fn practise(terminal: &mut Pty, medium: &str, pin: &str) {
 
 /// The drill turn of a holder whose copy has this PIN.
 fn open_again(terminal: &mut Pty, pin: &str) {
-    terminal.answer("Share file, or paper [", "");
     terminal.answer("Passphrase for", THROW_AWAY);
+    terminal.answer("Share file, or paper [", "");
     terminal.answer("PIN of this copy:", pin);
 }
 
@@ -117,6 +117,7 @@ fn a_rehearsal_is_broken_off_at_any_question_and_leaves_nothing() {
                 terminal.answer("Press Enter", "");
                 practise(terminal, "", PIN);
                 terminal.answer("Press Enter", "");
+                terminal.answer("Passphrase for", THROW_AWAY);
             }
             for (prompt, answer) in [
                 ("Key file [", ""),

@@ -32,15 +32,13 @@ const PASSPHRASE_FOR: &str = "Passphrase for ";
 const QUESTION: &str = "[y/N] ";
 const PRACTISED_SHARE: &str = "[your first copy]: ";
 /// Every prompt, by its beginning or its end.
-const PROMPTS: [&str; 10] = [
+const PROMPTS: [&str; 8] = [
     FINGERPRINT_PROMPT,
     LEAVE,
     PASSPHRASE_FOR,
     QUESTION,
-    PRACTISED_SHARE,
     "Key file",
     "Share file, or paper:",
-    "no more holders): ",
     "[file]: ",
     "\nPIN: ",
 ];
@@ -154,7 +152,7 @@ impl TurnsFixture {
             people: &["xena"],
             sees: &[
                 "east: 2 of 2 holders unlock",
-                "are encrypted to",
+                "encrypted to its holder's key",
                 "age1",
                 "sha256",
             ],
@@ -479,6 +477,8 @@ impl TurnsFixture {
         let mut declined: Option<(&str, SignatureTraces)> = None;
         // Whether somebody has answered the question, and has not left yet.
         let mut is_taken = false;
+        // The set whose shares the ceremony collects.
+        let mut called_set = "unlock";
         loop {
             let prompt = terminal.expect_any(&PROMPTS);
             let context = format!("{}:\n{}", case.line, terminal.screen());
@@ -505,23 +505,24 @@ impl TurnsFixture {
                     .or(waiting.clone().next())
                     .unwrap_or_else(|| panic!("a second turn; {context}"))
             };
+            if shown.contains("shares accepted") {
+                let is_admin = shown.to_lowercase().contains("admin set");
+                called_set = if is_admin { "admin" } else { "domain" };
+            }
             let answer = match prompt {
                 "Key file" => match terminal.expect_any(&[": "]) {
                     Some((_, offered)) if offered.contains('[') => String::new(),
                     _ => format!("{}.holder", next()),
                 },
                 "Share file, or paper:" => {
-                    self.share("out", &format!("unlock-{}", unasked.as_ref().unwrap().0))
-                }
-                "no more holders): " => {
-                    let set = if shown.contains("recovery quorum") {
-                        "domain"
-                    } else {
-                        "admin"
-                    };
-                    let label = format!("{set}-{}", next());
+                    let label = format!("{called_set}-{}", unasked.as_ref().unwrap().0);
                     let named = case.line.split(' ').find(|word| word.contains(&label));
                     named.map_or_else(|| self.share("out", &label), str::to_owned)
+                }
+                // The drill of a rehearsal opens throw-away shares, and signs nothing.
+                PASSPHRASE_FOR if shown.contains("Drill, as after a restart") => {
+                    terminal.type_line("rehearsal").expect(PRACTISED_SHARE);
+                    String::new()
                 }
                 FINGERPRINT_PROMPT => self.dta.fingerprint_of("dave"),
                 PASSPHRASE_FOR => {
@@ -557,11 +558,6 @@ impl TurnsFixture {
                         "y".to_owned()
                     }
                 },
-                // The drill of a rehearsal opens throw-away shares, and signs nothing.
-                PRACTISED_SHARE => {
-                    terminal.type_line("").expect(PASSPHRASE_FOR);
-                    "rehearsal".to_owned()
-                }
                 _ => {
                     assert!(
                         unasked.is_none(),

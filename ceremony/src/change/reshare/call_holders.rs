@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use base::Result;
-use cli_support::terminal_io::{self, RequiredInput, print_error};
+use cli_support::terminal_io::{self, print_error};
 use quorum::{HolderKey, ShareCollector};
 
 use super::attendance::{describe_refusal, has_confirmed, set_prefix};
@@ -13,8 +13,9 @@ use super::in_person::InPersonReshare;
 use crate::change::progress_display::has_answered;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::DecryptedShare;
-use crate::terminal::keyboard::ask_for_matching_key;
+use crate::terminal::keyboard::{ask_for_matching_key, ask_share_file};
 use crate::terminal::{PrompterError, ShareCheckOutcome, allow_decline, prompts, screens};
+use crate::unlock::file_search::share_beside_key;
 
 impl InPersonReshare<'_> {
     /// Calls current holders, each with key and share, until M have consented. After a "no", another holder may come.
@@ -103,12 +104,8 @@ fn ask_share(
     key: &HolderSecrets,
     collector: &mut ShareCollector,
 ) -> Result<Option<DecryptedShare>, PrompterError> {
-    loop {
-        let answer = terminal_io::ask_path("Share file, or paper: ", RequiredInput::SHARE)?;
-        if answer.is_empty() {
-            return Ok(None);
-        }
-
+    let mut found = share_beside_key(key, collector.set());
+    while let Some(answer) = ask_share_file(found.take())? {
         if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
             let share_check = ShareCheckOutcome::offer(collector, key, &share);
             if share_check.is_accepted() {
@@ -121,4 +118,5 @@ fn ask_share(
         }
         terminal_io::print_line("Press Enter to let another holder go instead.");
     }
+    Ok(None)
 }

@@ -16,6 +16,7 @@ use operator_protocol::session::SessionPurpose;
 use quorum::{ManifestChain, ShareHeader};
 use serde_json::{Value, json};
 
+use super::discovery::OpenedFiles;
 use super::{AnswerArgs, confirm_purpose, plan_needed, share_needed};
 use crate::change::{hsms, reshare};
 use crate::cli::plan_file::PlanFile;
@@ -42,8 +43,30 @@ pub(super) fn check_counts(args: &AnswerArgs) -> Result {
     )
 }
 
-/// `requests` has what each of the files on the command line contains.
-pub(super) fn run(args: &AnswerArgs, requests: Vec<Result<RequestToHolder>>) -> Result {
+/// Has the holder confirm each request's purpose. A request whose purpose is not confirmed becomes an error.
+pub(super) fn confirm_purposes(
+    args: &AnswerArgs,
+    mut requests: Vec<Result<RequestToHolder>>,
+) -> Result<Vec<Result<RequestToHolder>>> {
+    let mut expected = args.purpose.iter().copied().cycle();
+    for request in &mut requests {
+        let expected = expected.next();
+        if let Ok(parsed) = &*request
+            && let Err(error) = confirm_purpose(parsed, expected)
+        {
+            *request = Err(propagate_interrupt(error)?);
+        }
+    }
+    Ok(requests)
+}
+
+/// `requests` has what each of the files on the command line contains. A holder who has `opened` files at the terminal
+/// has been through [`confirm_purposes`].
+pub(super) fn run(
+    args: &AnswerArgs,
+    requests: Vec<Result<RequestToHolder>>,
+    opened: Option<OpenedFiles>,
+) -> Result {
     let directory = args.out.as_deref().ok_or_else(|| {
         usage("to answer several requests, you must specify a directory for the answer files")
             .remedy_is("pass --out with a directory")
@@ -56,6 +79,7 @@ pub(super) fn run(args: &AnswerArgs, requests: Vec<Result<RequestToHolder>>) -> 
     let mut batch = AnswerBatch {
         args,
         directory,
+        opened,
         shares: Vec::new(),
         headers: Vec::new(),
         plans: Vec::new(),
@@ -84,6 +108,7 @@ fn check_count(flag: &str, given: usize, what: &str, wanted: usize) -> Result {
 struct AnswerBatch<'a> {
     args: &'a AnswerArgs,
     directory: &'a Path,
+    opened: Option<OpenedFiles>,
     shares: Vec<HolderShareArgs>,
     /// The header of each share, once the key has decrypted it.
     headers: Vec<ShareHeader>,
@@ -106,7 +131,11 @@ impl<'a> AnswerBatch<'a> {
     fn answer_all(&mut self, requests: Vec<Result<RequestToHolder>>) -> Result {
         let args = self.args;
         self.precheck_files()?;
-        let seen = HolderCheckpointStore::for_key(args.key_file(), args.seen.as_deref()).load()?;
+        // Nobody is asked for a key file if every request has failed already.
+        let seen = match &args.holder_key {
+            Some(key) => HolderCheckpointStore::for_key(key, args.seen.as_deref()).load()?,
+            None => HolderCheckpointFile::default(),
+        };
 
         let mut waiting = Vec::new();
         let mut expected = args.purpose.iter().copied().cycle();
@@ -122,8 +151,11 @@ impl<'a> AnswerBatch<'a> {
         }
 
         let _quiet = (args.turn() == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
-        let key = args.open_key()?;
-        let shares = self.open_shares(&key, &waiting)?;
+        let (key, mut shares) = match self.opened.take() {
+            Some(OpenedFiles { key, shares }) => (key, shares),
+            None => (args.open_key()?, Vec::new()),
+        };
+        shares.extend(self.open_shares(&key, &waiting)?);
 
         for one in &waiting {
             eprint_lines(&[String::new(), format!("{}:", one.file.display())])?;
@@ -182,7 +214,7 @@ impl<'a> AnswerBatch<'a> {
                 .map(|plan| self.args.answer_options(plan, answer_output(&out)))
         };
         match &request {
-            RequestToHolder::Share(_) if self.shares.is_empty() => {
+            RequestToHolder::Share(_) if self.shares.is_empty() && self.opened.is_none() => {
                 return Err(share_needed(purpose));
             }
             RequestToHolder::Share(_) | RequestToHolder::Split(_) => {}
@@ -195,7 +227,9 @@ impl<'a> AnswerBatch<'a> {
                 verify_proposal(request.unverified_proposal(&plan))?;
             }
         }
-        confirm_purpose(&request, expected)?;
+        if self.opened.is_none() {
+            confirm_purpose(&request, expected)?;
+        }
 
         // The question covers all shares, so one drill's answer holds for the next.
         if purpose == SessionPurpose::Drill

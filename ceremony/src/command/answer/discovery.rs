@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::error::{error_chain, refused};
 use cli_support::terminal_io::{self, RequiredInput};
 use holder::RequestToHolder;
+use operator_protocol::session::SessionPurpose;
 use quorum::{Holder, ManifestChain};
 
-use super::AnswerArgs;
-use crate::cli::plan_file::PlanFile;
-use crate::keys::{HolderSecrets, paper, sharefile};
-use crate::terminal::HolderTurn;
+use super::{AnswerArgs, reviewed_plan};
+use crate::cli::dealt_shares::{OWN_COPY_REMEDY, may_drill};
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::DecryptedShare;
+use crate::terminal::{HolderTurn, prompts, screens};
 use crate::unlock::fetch_request::eprint_wrapped;
 use crate::unlock::file_search::{self, FileSearchResults, is_named_for};
 use crate::unlock::interactive::choose;
@@ -21,46 +22,87 @@ pub(super) const KEY_FILE: RequiredInput = RequiredInput {
     remedy: "pass --holder-key, or run it on a terminal",
 };
 
-/// Lets a holder at a terminal pick the files that these requests need, and that the command line leaves out.
-pub(super) fn pick_missing_files(args: &mut AnswerArgs, requests: &[&RequestToHolder]) -> Result {
-    if args.turn() != HolderTurn::AtTerminal {
-        return Ok(());
-    }
+/// What a current holder types to answer a reshare without the old share.
+const NO_SHARE: &str = "none";
+
+/// The key that a holder has opened at the terminal, and the shares that the command line does not name.
+pub(super) struct OpenedFiles {
+    pub(super) key: HolderSecrets,
+    pub(super) shares: Vec<DecryptedShare>,
+}
+
+/// Whether a holder is at the terminal, and the command line leaves out a file that these requests need.
+pub(super) fn is_needed(args: &AnswerArgs, requests: &[&RequestToHolder]) -> bool {
+    let lacks_a_file = |request: &&RequestToHolder| match request {
+        RequestToHolder::Share(_) => !names_a_share(args),
+        RequestToHolder::Reshare(_) | RequestToHolder::Hsms(..) => args.plan.is_empty(),
+        RequestToHolder::Split(_) => false,
+    };
+    args.turn() == HolderTurn::AtTerminal
+        && (args.holder_key.is_none() || requests.iter().any(lacks_a_file))
+}
+
+/// Opens the holder's key and shares, and adds the key file, the plans and the answer's name to `args`.
+pub(super) fn ask_for_files(
+    args: &mut AnswerArgs,
+    requests: &[&RequestToHolder],
+) -> Result<OpenedFiles> {
+    let names_the_key = args.holder_key.is_some();
+    let key = if names_the_key {
+        args.open_key()?
+    } else {
+        let (file, key) = ask_for_key(&search_near(args), requests)?;
+        args.holder_key = Some(file);
+        key
+    };
     let found = search_near(args);
 
-    // Whoever names the key file for a reshare, and no share, answers as a new holder only.
-    let is_guided = args.holder_key.is_none();
-    if is_guided {
-        args.holder_key = Some(pick_key(&found, requests)?);
-    }
+    let mut shares: Vec<DecryptedShare> = Vec::new();
+    if !names_a_share(args) {
+        // One share serves all requests of its D-TA, and only a drill cares which copy it is.
+        let mut drills_first = requests.to_vec();
+        drills_first.sort_by_key(|request| request.purpose() != SessionPurpose::Drill);
 
-    if args.share.is_empty() && args.paper.is_empty() {
-        for request in requests {
-            match request {
-                RequestToHolder::Share(_) => pick_share(args, &found, request.chain())?,
-                RequestToHolder::Reshare(_) if is_guided => {
-                    pick_old_share(args, &found, request.chain())?
-                }
-                RequestToHolder::Reshare(_)
-                | RequestToHolder::Hsms(..)
-                | RequestToHolder::Split(_) => {}
+        for request in drills_first {
+            let needs_share = match request {
+                RequestToHolder::Share(_) => true,
+                // Whoever names the key file for a reshare, and no share, answers as a new holder only.
+                RequestToHolder::Reshare(_) => !names_the_key && holds_a_share(&key, request),
+                RequestToHolder::Hsms(..) | RequestToHolder::Split(_) => false,
+            };
+            let authority = request.chain().authority_id();
+            let is_open = shares
+                .iter()
+                .any(|it| it.share().header().genesis == authority);
+            if needs_share && !is_open {
+                shares.extend(ask_for_share(&found, &key, request)?);
             }
         }
     }
 
     if args.plan.is_empty() {
-        for _ in requests.iter().filter_map(|request| request.change()) {
-            args.plan.push(pick_plan(&found)?);
+        for change in requests.iter().filter_map(|request| request.change()) {
+            let plan = reviewed_plan::find_or_ask(args, &found, &key, change)?;
+            args.plan.push(plan);
         }
     }
 
-    if is_guided && args.out.is_none() {
-        args.out = Some(match requests {
-            [only] if args.requests.len() == 1 => unused_answer_name(only, args.key_file()),
-            _ => PathBuf::from("."),
-        });
+    if let [only] = requests
+        && !names_the_key
+        && args.out.is_none()
+    {
+        args.out = Some(unused_answer_name(only, args.key_file()));
     }
-    Ok(())
+    Ok(OpenedFiles { key, shares })
+}
+
+fn names_a_share(args: &AnswerArgs) -> bool {
+    !args.share.is_empty() || !args.paper.is_empty()
+}
+
+fn holds_a_share(key: &HolderSecrets, request: &RequestToHolder) -> bool {
+    let set = &request.chain().current().unlock;
+    set.holder_by_key(&key.public().sign_key).is_some()
 }
 
 /// Holders keep their files together, so the folders of the files that they have named come first.
@@ -69,7 +111,10 @@ fn search_near(args: &AnswerArgs) -> FileSearchResults {
     file_search::find_files(named.filter_map(|file| file.parent()))
 }
 
-fn pick_key(found: &FileSearchResults, requests: &[&RequestToHolder]) -> Result<PathBuf> {
+fn ask_for_key(
+    found: &FileSearchResults,
+    requests: &[&RequestToHolder],
+) -> Result<(PathBuf, HolderSecrets)> {
     let is_asked = |file: &Path| {
         requests
             .iter()
@@ -78,106 +123,50 @@ fn pick_key(found: &FileSearchResults, requests: &[&RequestToHolder]) -> Result<
     let mut offered = Vec::from_iter(found.with_extension("holder"));
     offered.sort_by_key(|file| !is_asked(file));
 
-    let precheck = |file: &Path| Ok(HolderSecrets::check_path(file)?);
-    Ok(pick("Key file", &offered, &[], precheck)?.into())
-}
-
-/// Asks until the answer is one of these words, or a file that `precheck` accepts.
-fn pick(
-    what: &str,
-    offered: &[&Path],
-    words: &[&str],
-    precheck: fn(&Path) -> Result,
-) -> Result<String> {
     loop {
-        let answer = choose(what, offered)?;
-        if let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(&answer)) {
-            return Ok((*word).to_owned());
-        }
-
-        match precheck(Path::new(&answer)) {
-            Ok(()) => return Ok(answer),
-            Err(error) => terminal_io::print_error(&error_chain(&error), error.remedy()),
+        let file = PathBuf::from(choose("Key file", &offered, &[])?);
+        if let Some(key) = screens::open_named_key(&file)? {
+            return Ok((file, key));
         }
     }
 }
 
-fn precheck_share(file: &Path) -> Result {
-    Ok(sharefile::inspect(file).map(drop)?)
-}
-
-fn precheck_plan(file: &Path) -> Result {
-    let not_a_plan = |_| {
-        refused(format!("{} is not a plan", file.display()))
-            .remedy_is("choose the plan that you were sent before the request")
-    };
-    operator_protocol::plan::parse_any_plan(&PlanFile::read(file)?.text)
-        .map(drop)
-        .map_err(not_a_plan)
-}
-
-fn pick_share(args: &mut AnswerArgs, found: &FileSearchResults, chain: &ManifestChain) -> Result {
-    let offered = shares_for(args, found, chain);
-    let answer = pick("Share file, or paper", &offered, &["paper"], precheck_share)?;
-    use_share(args, answer);
-    Ok(())
-}
-
-/// Asks a current holder for the old share. A new holder has none, and is not asked.
-fn pick_old_share(
-    args: &mut AnswerArgs,
+/// Opens the share that the request identifies. If there is none, or it does not open, the holder chooses one. `None`
+/// if the holder answers a reshare without a share.
+fn ask_for_share(
     found: &FileSearchResults,
-    chain: &ManifestChain,
-) -> Result {
-    let offered = shares_for(args, found, chain);
-    let seems_old = holder_of_key_file(args.key_file(), chain).is_some()
-        || offered.iter().any(|file| is_named_for(file, chain, None));
-    if !seems_old {
-        return Ok(());
+    key: &HolderSecrets,
+    request: &RequestToHolder,
+) -> Result<Option<DecryptedShare>> {
+    let set = &request.chain().current().unlock;
+    let offered = found.shares_for(key, set);
+
+    // A drill tests only the copy that it reads, so the holder chooses even between two files of the same name.
+    let is_drill = request.purpose() == SessionPurpose::Drill;
+    let copies = offered.iter().filter(|file| is_named_for(file, set, None));
+    let has_choice = is_drill && copies.count() > 1;
+    let mut identified = file_search::identify_share(&offered, key, set).filter(|_| !has_choice);
+
+    loop {
+        let answer = match identified.take() {
+            Some(file) => prompts::announce_share(file),
+            None if request.purpose() == SessionPurpose::Reshare => {
+                eprint_wrapped("You consent with your old share. If you have lost it, type none.")?;
+                let words = [prompts::ON_PAPER, NO_SHARE];
+                choose("Old share file, or paper", &offered, &words)?
+            }
+            None => choose("Share file, or paper", &offered, &[prompts::ON_PAPER])?,
+        };
+
+        if answer == NO_SHARE {
+            return Ok(None);
+        }
+        if is_drill && !may_drill(answer.as_ref(), HolderTurn::AtTerminal)? {
+            terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
+        } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
+            return Ok(Some(share));
+        }
     }
-
-    eprint_wrapped("You consent with your old share. If you have none, type none.")?;
-    let answer = pick(
-        "Old share file, or paper",
-        &offered,
-        &["paper", "none"],
-        precheck_share,
-    )?;
-    if answer != "none" {
-        use_share(args, answer);
-    }
-    Ok(())
-}
-
-fn use_share(args: &mut AnswerArgs, answer: String) {
-    if answer == "paper" {
-        args.paper.push("-".into());
-    } else {
-        args.share.push(answer.into());
-    }
-}
-
-/// The shares that are named for this holder and this set, and then those that somebody has renamed.
-fn shares_for<'f>(
-    args: &AnswerArgs,
-    found: &'f FileSearchResults,
-    chain: &ManifestChain,
-) -> Vec<&'f Path> {
-    let own = holder_of_key_file(args.key_file(), chain);
-    let is_renamed = |file: &Path| paper::parse_path(file).is_none();
-
-    let files = found.with_extension("share");
-    let mut offered =
-        Vec::from_iter(files.filter(|file| is_renamed(file) || is_named_for(file, chain, own)));
-    offered.sort_by_key(|file| is_renamed(file));
-    offered
-}
-
-/// The holder picks the plan. The tool does not look for the one that matches the request, which would prove nothing.
-fn pick_plan(found: &FileSearchResults) -> Result<PathBuf> {
-    let is_plan = |file: &&Path| precheck_plan(file).is_ok();
-    let offered = Vec::from_iter(found.with_extension("toml").filter(is_plan));
-    Ok(pick("The plan that you reviewed", &offered, &[], precheck_plan)?.into())
 }
 
 /// The current holder after whom a key file is named.

@@ -2,17 +2,19 @@
 
 mod batch;
 mod discovery;
+mod reviewed_plan;
 
 use std::path::{Path, PathBuf};
 
 use base::error::usage;
 use base::{Error, ExitKind, Result, files};
 use cli_support::output::is_json;
-use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput};
 use holder::RequestToHolder;
 use operator_protocol::session::{SessionPurpose, SessionRequest};
 use quorum::ShareHeader;
 
+use self::discovery::OpenedFiles;
 use crate::change::{hsms, reshare};
 use crate::cli::parse_name_and_fingerprint;
 use crate::cli::share_args::{HolderFiles, HolderShareArgs};
@@ -36,7 +38,9 @@ const PURPOSE: RequiredInput = RequiredInput {
 /// hsm-add, hsm-remove or split. You type that word before any key is decrypted. Answer only requests that you were
 /// told to expect.
 ///
-/// At a terminal, the tool offers the key file, share and plan that it finds, and you need no flag.
+/// At a terminal you need no flag. The tool asks for your key file and its passphrase, and finds your share. It asks for
+/// the plan that you reviewed, unless you have approved that plan, or keep it beside your key file and the request
+/// elsewhere.
 ///
 /// Several requests need your passphrase only once. The tool finds each request's share and plan among the files that
 /// you pass. It reports any request that it cannot answer, and answers the others.
@@ -115,13 +119,30 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
     let read = |file: &PathBuf| RequestToHolder::parse(&read_text(file)?);
     let mut requests = Vec::from_iter(args.requests.iter().map(read));
     args.warn_of_ignored(&Vec::from_iter(requests.iter().flatten()));
+    let is_guided = discovery::is_needed(&args, &Vec::from_iter(requests.iter().flatten()));
+    let _quiet = is_guided.then(EchoOffGuard::begin);
+
     if requests.len() > 1 {
-        discovery::pick_missing_files(&mut args, &Vec::from_iter(requests.iter().flatten()))?;
-        return batch::run(&args, requests);
+        let mut opened = None;
+        if is_guided {
+            requests = batch::confirm_purposes(&args, requests)?;
+            if args.holder_key.is_none() {
+                args.out.get_or_insert_with(|| ".".into());
+            }
+            if requests.iter().any(Result::is_ok) {
+                let confirmed = Vec::from_iter(requests.iter().flatten());
+                opened = Some(discovery::ask_for_files(&mut args, &confirmed)?);
+            }
+        }
+        return batch::run(&args, requests, opened);
     }
 
     let request = requests.remove(0)?;
-    discovery::pick_missing_files(&mut args, &[&request])?;
+    args.check_single(&request, is_guided)?;
+    if is_guided {
+        let opened = discovery::ask_for_files(&mut args, &[&request])?;
+        return args.answer_opened(&request, opened);
+    }
     args.answer_single(&request)
 }
 
@@ -185,7 +206,8 @@ impl AnswerArgs {
         cli_support::ignored_args::warn_if_given(&arguments, &mode);
     }
 
-    fn answer_single(&self, request: &RequestToHolder) -> Result {
+    /// The checks that come before any prompt for a file or a passphrase.
+    fn check_single(&self, request: &RequestToHolder, is_guided: bool) -> Result {
         self.out.as_deref().map(files::ensure_absent).transpose()?;
 
         let shares = HolderShareArgs::all_from(&self.holder_files());
@@ -199,33 +221,32 @@ impl AnswerArgs {
                 "the request is for {purpose}, which has no plan"
             )));
         }
-        if matches!(request, RequestToHolder::Share(_)) && shares.is_empty() {
+        if matches!(request, RequestToHolder::Share(_)) && shares.is_empty() && !is_guided {
             return Err(share_needed(purpose));
+        }
+        if is_guided {
+            shares.iter().try_for_each(HolderShareArgs::precheck)?;
         }
 
         confirm_purpose(request, self.purpose.first().copied())?;
         if purpose == SessionPurpose::Drill {
             self.holder_files().ensure_own_copies()?;
         }
+        Ok(())
+    }
 
-        let output = AnswerOutput {
-            file: self.out.as_deref(),
-            json: is_json(),
-        };
-        let with_plan = || {
-            self.plan
-                .first()
-                .map(|plan| self.answer_options(plan, output))
-                .ok_or_else(plan_needed)
-        };
-
+    /// Answers with the files on the command line.
+    fn answer_single(&self, request: &RequestToHolder) -> Result {
+        let output = self.single_output();
         match request {
-            RequestToHolder::Share(request) => self
-                .share_responder(request, purpose, output)
-                .write_answer(&shares[0]),
-            RequestToHolder::Reshare(request) => reshare::answer::run(&with_plan()?, request),
+            RequestToHolder::Share(session) => self
+                .share_responder(session, request.purpose(), output)
+                .write_answer(&HolderShareArgs::all_from(&self.holder_files())[0]),
+            RequestToHolder::Reshare(request) => {
+                reshare::answer::run(&self.single_options()?, request)
+            }
             RequestToHolder::Hsms(change, request) => {
-                hsms::answer::run(&with_plan()?, *change, request)
+                hsms::answer::run(&self.single_options()?, *change, request)
             }
             RequestToHolder::Split(request) => {
                 let (key, share) = share_lookup::open_key(&self.holder_files(), &request.chain)?;
@@ -234,6 +255,57 @@ impl AnswerArgs {
                     .map(drop)
             }
         }
+    }
+
+    /// Answers with the files that the holder has opened at the terminal, and any share on the command line.
+    fn answer_opened(&self, request: &RequestToHolder, opened: OpenedFiles) -> Result {
+        let OpenedFiles { key, mut shares } = opened;
+        let output = self.single_output();
+        let named = HolderShareArgs::all_from(&self.holder_files()).pop();
+
+        let mut share = || match &named {
+            Some(named) => named.open(&key).map(Some),
+            None => Ok(shares.pop()),
+        };
+        // A change of HSMs and a split only verify the request with the share, which needs no PIN.
+        let header = || match &named {
+            Some(named) => Ok(Some(named.decrypt(&key)?.header())),
+            None => share_lookup::find_own_share(&key, request.chain()),
+        };
+
+        match request {
+            RequestToHolder::Share(session) => {
+                let share = share()?.ok_or_else(|| share_needed(request.purpose()))?;
+                self.share_responder(session, request.purpose(), output)
+                    .write_answer_with(&key, &share)?
+            }
+            RequestToHolder::Reshare(request) => {
+                let options = self.single_options()?;
+                let responder = reshare::answer::ReshareResponder::new(&options, request)?;
+                responder.answer(&options, request, &key, share()?.as_ref())?
+            }
+            RequestToHolder::Hsms(change, request) => {
+                let options = self.single_options()?;
+                let plan = hsms::answer::check(&options, *change, request)?;
+                hsms::answer::answer(&options, request, &plan, &key, header()?.as_ref())?
+            }
+            RequestToHolder::Split(request) => self
+                .signer(&key, header()?.as_ref())
+                .write_answer(request, output)?,
+        };
+        Ok(())
+    }
+
+    fn single_output(&self) -> AnswerOutput<'_> {
+        AnswerOutput {
+            file: self.out.as_deref(),
+            json: is_json(),
+        }
+    }
+
+    fn single_options(&self) -> Result<HolderAnswerOptions<'_>> {
+        let plan = self.plan.first().ok_or_else(plan_needed)?;
+        Ok(self.answer_options(plan, self.single_output()))
     }
 
     fn key_file(&self) -> &Path {
@@ -353,7 +425,11 @@ fn confirm_purpose(request: &RequestToHolder, expected: Option<SessionPurpose>) 
     ))?;
 
     // Never repeat the input: the holder may have typed a passphrase out of habit.
-    let typed = terminal_io::ask("If that is what you were told, type the word: ", PURPOSE)?;
+    let mut typed = String::new();
+    while typed.is_empty() {
+        let prompt = "If the operator told you to expect that purpose, type the word: ";
+        typed = terminal_io::ask(prompt, PURPOSE)?;
+    }
     match typed.eq_ignore_ascii_case(purpose.as_str()) {
         true => Ok(()),
         false => Err(unexpected_request(format!(

@@ -9,8 +9,8 @@ use super::verify::ChainEvidence;
 use super::{AnswerableSession, VerifiedSession};
 use crate::{ReviewLine, Signable, review_lines};
 
-const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this authority before. So this tool cannot detect a truncated log, \
-    a changed program or an earlier manifest.";
+const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this D-TA before. That is normal the first time. Without a \
+     record, this tool cannot tell whether the D-TA's log, program or holders have changed.";
 const NO_SHARE_WARNING: &str =
     "No share of yours was checked, so this tool cannot verify that the manifest is genuine.";
 const OLDER_SET_WARNING: &str = "Your share was created by an earlier release, so it cannot be used to verify that the manifest is genuine.";
