@@ -34,6 +34,10 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
                 "setup",
                 "Write the configuration only, for example for another node",
             ),
+            (
+                "remove",
+                "Stop an instance for good, and move its files aside",
+            ),
             ("ping", "Check that one process is alive, for a supervisor"),
         ],
     ),

@@ -63,6 +63,7 @@ enum TopLevelCommand {
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
     Restore(install::RestoreArgs),
+    Remove(install::RemoveArgs),
     /// Renew the certificate of a proxy, a portal or a console.
     #[command(subcommand)]
     Certificate(install::CertificateCommand),
@@ -342,6 +343,7 @@ fn run(command: TopLevelCommand) -> Result {
         TopLevelCommand::Setup(args) => install::setup(args),
         TopLevelCommand::Doctor(args) => install::doctor(&args),
         TopLevelCommand::Restore(args) => install::restore(&args),
+        TopLevelCommand::Remove(args) => install::remove(&args),
         TopLevelCommand::Certificate(command) => install::run_certificate(command),
         TopLevelCommand::Ping(args) => install::ping(&args),
         TopLevelCommand::Manual(args) => {

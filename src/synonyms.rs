@@ -33,6 +33,8 @@ const SUGGESTIONS: &[(&str, &str)] = &[
         "`dta dev` for a development server, or `dta init` for a real D-TA",
     ),
     ("snapshot", "`dta backup` or `dta restore`"),
+    ("uninstall|destroy|decommission", "`dta remove`"),
+    ("login remove|delete", "`dta remove`"),
     ("health", "`dta status` or `dta doctor`"),
     ("tenant|namespace", "`dta customer`"),
     ("policy", "`dta customer policy`"),

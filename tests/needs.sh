@@ -50,7 +50,7 @@ needs "the right to look into other processes (CAP_SYS_PTRACE)" 'setpriv --inh-c
   _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::startup_reads::
 
 needs "the right to trace a child process" 'strace true' \
-  storage::startup_reads:: repository::randomness::
+  storage::startup_reads:: repository::randomness:: a_removal_that_is_killed_
 
 needs "the right to mount a file system (CAP_SYS_ADMIN)" 'unshare --mount mount -t tmpfs none /tmp' \
   '(package(audit) & test(/^disk::/))'
@@ -60,7 +60,7 @@ needs "the right to create a PID namespace (CAP_SYS_ADMIN)" 'unshare --pid --for
 
 needs "user namespaces" 'unshare --map-root-user --mount mount -t tmpfs none /tmp' \
   'test(/^log_verification::customers::.*(a_full_disk|a_read_only_directory)/)' \
-  without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder
+  without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder a_removal_empties_a_mount_point_
 
 needs "iproute2, and a namespace with its own /proc and IPv6" \
   'unshare --map-root-user --net --pid --fork --mount-proc sh -ec "ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only"' \

@@ -189,7 +189,7 @@ fn active_socket(instance: &Instance) -> Option<PathBuf> {
 }
 
 /// `hsm_socket`, and then `other_hsm_sockets`.
-fn sockets(instance: &Instance) -> Vec<PathBuf> {
+pub(crate) fn sockets(instance: &Instance) -> Vec<PathBuf> {
     active_socket(instance)
         .into_iter()
         .chain(other_sockets(instance))

@@ -20,6 +20,7 @@ mod login_selector;
 mod ping;
 mod reclaim;
 pub mod registration;
+mod remove;
 mod restore;
 mod setup;
 mod setup_args;
@@ -37,6 +38,7 @@ pub use guided::{
 };
 pub use ping::{PingArgs, ping};
 pub use reclaim::{HsmReclaimArgs, reclaim};
+pub use remove::{RemoveArgs, remove};
 pub use restore::{RestoreArgs, restore, restore_database};
 pub use setup::setup;
 pub use setup_args::SetupArgs;

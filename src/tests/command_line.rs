@@ -221,8 +221,13 @@ fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
 
 #[test]
 fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
-    // The first two make a site, and a witness reads another party's log.
-    let exempt = ["dta init", "dta setup", "dta audit witness cosign"];
+    // The first three make or remove a site and require its name. A witness reads another party's log.
+    let exempt = [
+        "dta init",
+        "dta setup",
+        "dta remove",
+        "dta audit witness cosign",
+    ];
     let paths = [
         "socket",
         "state-dir",

@@ -225,7 +225,7 @@ pub(super) fn hsm_drop_ins(instance: &str) -> PathBuf {
 }
 
 /// Whether `unit` is one of ours with this instance, such as `dta-proxy@east.socket`.
-pub(super) fn is_unit_of(unit: &str, name: &str) -> bool {
+pub(crate) fn is_unit_of(unit: &str, name: &str) -> bool {
     let is_word = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte == b'-')

@@ -49,7 +49,7 @@ pub(crate) use self::capture::real_path;
 pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
 pub use self::configuration::ConfigBackup;
-pub(crate) use self::configuration::{BackedUpFile, PathRewrites};
+pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
 use self::freshness::{BackupFreshness, LiveStateSummary};
 pub use self::off_site::{BackupCopiedArgs, run_copied};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;

@@ -12,13 +12,19 @@ use std::path::{Path, PathBuf};
 use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use base::Result;
-use base::error::{failed, refused, usage};
+use base::error::{conflict, failed, refused, usage};
 use base::files::{self, DraftFile, FileVisibility, low_level};
 use base::text::{self, ZeroizingText};
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use cli_support::{Instance, InstanceKind};
 use server_support::backup_stamps::BackupStampFile;
+use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
+
+use super::{BackupSet, MAX_CONFIGURATION_LEN};
+use crate::login_selector::REQUEST_FILE;
+use crate::registration::CustomerRegistrationRequest;
+use crate::steps;
 
 /// The file with the public half, in the login service's directory.
 const PUBLIC_KEY_FILE: &str = "recovery.pub";
@@ -152,12 +158,63 @@ fn generate(instance: &Instance, file: &Path) -> Result {
     }
 
     let key = Identity::generate().to_string();
-    let text = ZeroizingText::new([&remark, key.expose_secret(), "\n"].concat());
+    let owner = owner_remark(instance).unwrap_or_default();
+    let text = ZeroizingText::new([remark.as_str(), &owner, key.expose_secret(), "\n"].concat());
     Ok(files::create(
         file,
         text.as_bytes(),
         FileVisibility::Secret,
     )?)
+}
+
+/// The line that ties a generated key to one login service. A later one may have the same name, but has another
+/// signing key.
+fn owner_remark(instance: &Instance) -> Option<String> {
+    let file = instance.etc(REQUEST_FILE);
+    let request = steps::read_armoured(&file, CustomerRegistrationRequest::from_armour).ok()?;
+    let hash = hex::encode(Sha256::digest(&request.key));
+    Some(format!(
+        "# Generated for the signing key {}.\n",
+        &hash[..32]
+    ))
+}
+
+fn was_generated_for(instance: &Instance, file: &Path) -> bool {
+    let text = files::read_text(file, MAX_KEY_FILE_LEN).ok();
+    text.zip(owner_remark(instance))
+        .is_some_and(|(text, remark)| text.contains(&remark))
+}
+
+/// Refuses a file that the operator has not named, unless an interrupted run has generated it for this login service.
+/// Anybody may have a copy of another key, such as a trial's.
+pub(crate) fn ensure_absent_or_own(instance: &Instance, file: &Path) -> Result {
+    if !file.exists() || file.is_file() && was_generated_for(instance, file) {
+        return Ok(());
+    }
+
+    let shown = file.display();
+    Err(conflict(format!(
+        "{shown} already exists, and was not generated for this login service"
+    ))
+    .remedy_is(format!(
+        "move it elsewhere, so that a new key is generated. To use that key anyway, pass --recovery-key {shown}"
+    )))
+}
+
+/// Whether the key in `file` is or was this login service's, even if only its backup folder is left.
+pub(crate) fn belongs_to(instance: &Instance, file: &Path) -> bool {
+    let Ok(key) = read(file) else {
+        return false;
+    };
+    if was_generated_for(instance, file) || is_in_use(instance, file).unwrap_or(false) {
+        return true;
+    }
+
+    let backups = BackupSet::list(&instance.backup_folder(InstanceKind::Login));
+    backups.iter().map(BackupSet::config_file).any(|backup| {
+        low_level::read_regular(&backup, MAX_CONFIGURATION_LEN)
+            .is_ok_and(|bytes| decrypt(&key, &backup, &bytes).is_ok())
+    })
 }
 
 /// Whether `source` has the key in use, or is where that key was written.

@@ -22,6 +22,7 @@ use super::TRIAL_WARNING;
 use super::plan::{CeremonyPlanner, ParticipantArgs};
 use crate::backup::{self, VKEY_FILE};
 use crate::doctor::FindingLevel;
+use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::set_up_dta;
 use crate::setup_args::{DtaSetupArgs, ListenArgs};
 use crate::steps::{self, DtaSubprocess, print_heading};
@@ -76,6 +77,7 @@ pub struct GuidedInitArgs {
 pub fn initialise(mut args: GuidedInitArgs) -> Result {
     args.listener.is_guided = true;
     let instance = Instance::new(&args.name, &args.place.root, InstanceKind::Dta.users())?;
+    leftovers::ensure_none(&instance, SetupCommand::GuidedDta)?;
     let init = GuidedInit::new(&instance, &args)?;
 
     if let Some((wanted, proxy)) = args

@@ -20,6 +20,7 @@ use super::ArmourOutput;
 use super::key_change_record::KeyChangeRecord;
 use crate::login_selector::{LoginSelector, REQUEST_FILE};
 use crate::registration::CustomerRegistrationRequest;
+use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::key_set::OLD_KEYS_FILE;
 use crate::steps;
 use client::failure;
@@ -77,6 +78,8 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
         ))
         .remedy_is("choose a different name for the login service with --instance"));
     }
+
+    leftovers::ensure_none(&instance, SetupCommand::LoginRequest)?;
 
     let file = instance.etc(REQUEST_FILE);
     let is_set_up = instance.has_role("verifier");

@@ -25,6 +25,7 @@ use super::change::{MembershipChange, describe_threshold, has_endpoint_changed, 
 use crate::backup::{self, recovery_key};
 use crate::doctor::FindingLevel;
 use crate::login_selector::LoginSelector;
+use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::console::{ADMINISTRATORS, ConsoleSetup, ConsoleSetupArgs};
 use crate::setup::login::{self as setup, LoginSetup};
 use crate::setup_args::{ListenArgs, LoginSetupArgs, flag_or_prompt};
@@ -66,8 +67,8 @@ pub struct LoginStartArgs {
     /// Exit with 6 instead of waiting for the D-TAs' operators to join the group. Run it again later.
     #[arg(long, requires = "threshold")]
     no_wait: bool,
-    /// The recovery key, which encrypts the login service's secrets in backups. It is generated if it does not exist
-    /// [default: NAME.recovery-key].
+    /// The recovery key, which encrypts the login service's secrets in backups. It is generated if it does not exist.
+    /// An existing key is used only if this flag names it [default: NAME.recovery-key].
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
     /// Trust the D-TAs' answer files without asking. With --threshold, also finish a pending key split, which wipes the
@@ -90,6 +91,7 @@ pub struct LoginStartArgs {
 pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     args.listener.is_guided = true;
     let instance = args.which.find_requested()?;
+    leftovers::ensure_none(&instance, SetupCommand::Login)?;
     let request = answers::load_request(&instance)?;
     let answers = answers::read(&instance, &args.answers)?;
 
@@ -104,6 +106,10 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         return Err(usage(
             "--threshold must be at least 2, and at most the number of answer files",
         ));
+    }
+
+    if args.recovery_key.is_none() && !recovery_key::is_configured(&instance) {
+        recovery_key::ensure_absent_or_own(&instance, &usual_recovery_key(&instance))?;
     }
 
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
@@ -216,12 +222,20 @@ fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result {
     args.console.apply(instance)
 }
 
+fn usual_recovery_key(instance: &Instance) -> PathBuf {
+    PathBuf::from(format!("{}.recovery-key", instance.name))
+}
+
 fn ensure_recovery_key(instance: &Instance, args: &LoginStartArgs) -> Result {
-    let usual = PathBuf::from(format!("{}.recovery-key", instance.name));
+    let is_configured = recovery_key::is_configured(instance);
     match &args.recovery_key {
-        given if !recovery_key::is_configured(instance) => {
-            recovery_key::configure(instance, given.as_ref().unwrap_or(&usual))
+        None if !is_configured => {
+            // The file may have appeared while a question was open.
+            let usual = usual_recovery_key(instance);
+            recovery_key::ensure_absent_or_own(instance, &usual)?;
+            recovery_key::configure(instance, &usual)
         }
+        Some(file) if !is_configured => recovery_key::configure(instance, file),
         Some(file) if !recovery_key::is_in_use(instance, file)? => Err(conflict(
             "--recovery-key can no longer be applied: the login service already has a different recovery key",
         )

@@ -109,7 +109,9 @@ impl<'a> InstanceRestore<'a> {
         let instance = if args.check {
             Instance::at(name, &args.site.root)
         } else {
-            Instance::new(name, &args.site.root, source.kind.users())?
+            let instance = Instance::new(name, &args.site.root, source.kind.users())?;
+            crate::remove::leftovers::ensure_no_removal_under_way(&instance)?;
+            instance
         };
 
         let is_below_another_root =

@@ -23,12 +23,22 @@ use self::login::LoginSetup;
 use self::monitoring::MonitorArgs;
 use super::certificate::ServiceFile;
 use super::doctor;
+use super::remove::leftovers::{self, SetupCommand};
 use super::setup_args::{DtaSetupArgs, DtaSetupInputs, ListenArgs, SetupArgs};
 
 pub fn setup(args: SetupArgs) -> Result {
-    let instance = |users: &[&str]| Instance::new(&args.name, &args.place.root, users);
+    let instance = |kind: InstanceKind| -> Result<Instance> {
+        let instance = Instance::new(&args.name, &args.place.root, kind.users())?;
+        let command = match kind {
+            InstanceKind::Dta => SetupCommand::PlainDta,
+            InstanceKind::Login => SetupCommand::Login,
+        };
+        leftovers::ensure_none(&instance, command)?;
+        Ok(instance)
+    };
+
     match (&args.join, args.issuer.as_ref().zip(args.customer.as_ref())) {
-        (Some(first), _) => join::join(&instance(InstanceKind::Login.users())?, &args, first)?,
+        (Some(first), _) => join::join(&instance(InstanceKind::Login)?, &args, first)?,
         (None, Some((issuer, customer))) => {
             let login = LoginSetup {
                 issuer,
@@ -36,17 +46,13 @@ pub fn setup(args: SetupArgs) -> Result {
                 console: None,
             };
             login::set_up(
-                &instance(InstanceKind::Login.users())?,
+                &instance(InstanceKind::Login)?,
                 &args.login,
                 &args.listener,
                 &login,
             )?;
         }
-        (None, None) => set_up_dta(
-            &instance(InstanceKind::Dta.users())?,
-            &args.dta,
-            &args.listener,
-        )?,
+        (None, None) => set_up_dta(&instance(InstanceKind::Dta)?, &args.dta, &args.listener)?,
     }
 
     doctor::report([doctor::examine(&Instance::at(&args.name, &args.place.root))])

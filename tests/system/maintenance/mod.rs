@@ -11,6 +11,7 @@ mod instance_selection;
 mod network;
 mod recovering;
 mod rekeying;
+mod removing;
 mod restoring;
 mod scenarios;
 

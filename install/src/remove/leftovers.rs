@@ -1,0 +1,106 @@
+//! Keeps set-up from building a new instance on the files of an earlier one.
+//!
+//! Set-up writes an instance's configuration before any of its data. So data without a configuration is an earlier
+//! instance's, and data with one belongs to a run that can be resumed.
+
+use std::path::PathBuf;
+
+use base::Result;
+use base::error::conflict;
+use cli_support::instance_files::entries;
+use cli_support::{Instance, InstanceKind, RESTORE_MARKER};
+
+use super::{file_name, inventory, unfinished_folder, working_files};
+use crate::login_selector::REQUEST_FILE;
+
+/// The command that is about to write an instance's files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SetupCommand {
+    /// `dta init`.
+    GuidedDta,
+    /// `dta setup` for a D-TA. It also prepares a machine for a restore from a single file.
+    PlainDta,
+    /// `dta login request`.
+    LoginRequest,
+    /// `dta login start`, and `dta setup` for a login service.
+    Login,
+}
+
+/// Refuses, and lists all leftovers at once.
+pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result {
+    ensure_no_removal_under_way(instance)?;
+    let (kind, roles) = match command {
+        SetupCommand::GuidedDta | SetupCommand::PlainDta => {
+            (InstanceKind::Dta, &["hsm", "authority", "proxy"][..])
+        }
+        SetupCommand::LoginRequest | SetupCommand::Login => {
+            (InstanceKind::Login, &["verifier", "portal"][..])
+        }
+    };
+    if roles.iter().any(|role| instance.has_role(role)) || instance.etc(RESTORE_MARKER).exists() {
+        return Ok(());
+    }
+
+    let mut found = vec![instance.default_state_dir(kind)];
+    // With its PIN, a token was put there on purpose.
+    if kind == InstanceKind::Dta && !instance.etc("pin").exists() {
+        found.push(instance.softhsm_dir());
+    }
+    found.retain(|directory| !entries(directory).is_empty());
+    found.extend(setup_drop_ins(instance));
+
+    // A restore needs the backups and the anchor that have survived.
+    if command != SetupCommand::PlainDta || !found.is_empty() {
+        let anchor = (kind == InstanceKind::Dta).then(|| instance.default_anchor_dir());
+        let survivors = anchor.into_iter().chain([instance.backup_folder(kind)]);
+        found.extend(survivors.filter(|directory| !entries(directory).is_empty()));
+    }
+
+    let is_first_guided_run = command == SetupCommand::GuidedDta
+        || command == SetupCommand::LoginRequest && !instance.etc(REQUEST_FILE).exists();
+    if is_first_guided_run {
+        found.extend(working_files::belonging_to(instance));
+        found.extend(working_files::of_removed(instance));
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+
+    found.sort();
+    found.dedup();
+    let list = Vec::from_iter(found.iter().map(|path| path.display().to_string())).join(", ");
+    Err(conflict(format!(
+        "an earlier instance called {} has left files here, so nothing was written: {list}",
+        instance.name
+    ))
+    .remedy_is(format!(
+        "run `{}`, which moves them into one folder, and then this command again",
+        remove_command(instance)
+    )))
+}
+
+/// The rest of an interrupted removal would take a new instance's files with it.
+pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
+    if !unfinished_folder(instance).exists() {
+        return Ok(());
+    }
+    Err(
+        conflict(format!("the removal of {} is not finished", instance.name)).remedy_is(format!(
+            "run `{}`, and then this command again",
+            remove_command(instance)
+        )),
+    )
+}
+
+/// The drop-ins that set-up has written. The operator's own may have been prepared for the new instance.
+fn setup_drop_ins(instance: &Instance) -> Vec<PathBuf> {
+    let directories = inventory::unit_files(instance);
+    let files = directories.iter().flat_map(|directory| entries(directory));
+    files
+        .filter(|it| file_name(it) == "10-setup.conf")
+        .collect()
+}
+
+fn remove_command(instance: &Instance) -> String {
+    format!("dta remove {}{}", instance.name, instance.root_flag())
+}

@@ -1,0 +1,139 @@
+//! Stops an instance's units, and finds the processes that still use its files.
+
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base::Result;
+use base::error::{conflict, failed};
+use cli_support::Instance;
+use cli_support::instance_files::entries;
+
+use super::file_name;
+use super::references::{is_within, location};
+use crate::backup::is_unit_of;
+use crate::steps;
+
+/// A timer may start its service between the listing and the stop, and a backup that ends starts its copy.
+const STOP_ROUNDS: usize = 5;
+
+pub(super) fn stop_units(instance: &Instance) -> Result {
+    if !instance.has_systemd() {
+        return Ok(());
+    }
+
+    for _ in 0..STOP_ROUNDS {
+        let units = list_units(instance, "active,activating,deactivating,reloading")?;
+        if units.is_empty() {
+            return Ok(());
+        }
+        steps::run_checked(Command::new("systemctl").arg("stop").args(units))?;
+    }
+
+    let name = &instance.name;
+    Err(conflict(format!("the units of {name} start again by themselves")).remedy_is(format!(
+        "stop whatever starts the units in `systemctl list-units 'dta*@{name}.*'`, and run the same command again"
+    )))
+}
+
+/// A new instance of this name must not inherit a failure, or a used-up limit of restarts.
+pub(super) fn forget_failed_units(instance: &Instance) -> Result {
+    let units = list_units(instance, "failed")?;
+    if units.is_empty() {
+        return Ok(());
+    }
+    steps::run_checked(Command::new("systemctl").arg("reset-failed").args(units))
+}
+
+fn list_units(instance: &Instance, states: &str) -> Result<Vec<String>> {
+    let listed = Command::new("systemctl")
+        .args([
+            "list-units",
+            "--plain",
+            "--no-legend",
+            "--full",
+            "--state",
+            states,
+        ])
+        .output()
+        .map_err(|error| failed(format!("cannot run systemctl: {error}")))?;
+    if !listed.status.success() {
+        return Err(failed("systemd does not list its units")
+            .remedy_is("fix what `systemctl list-units` reports, and run the same command again"));
+    }
+
+    let text = String::from_utf8_lossy(&listed.stdout);
+    let units = text.lines().filter_map(|it| it.split_whitespace().next());
+    let own = units.filter(|unit| is_unit_of(unit, &instance.name));
+    Ok(own.map(str::to_owned).collect())
+}
+
+/// Refuses while a process was started with one of these files, has one open, or listens on one.
+pub(super) fn ensure_none_uses(paths: &[PathBuf]) -> Result {
+    let locations = Vec::from_iter(paths.iter().map(|path| location(path)));
+    let mut users = Vec::new();
+    for process in entries(Path::new("/proc")) {
+        let Ok(pid) = file_name(&process).parse::<u32>() else {
+            continue;
+        };
+        if pid == std::process::id() {
+            continue;
+        }
+        let used = config_among(&process, paths).or_else(|| open_file_among(&process, &locations));
+        users.extend(used.map(|file| format!("process {pid} uses {}", file.display())));
+    }
+
+    // A process in a container may be hidden from this one.
+    if users.is_empty() {
+        let inner = locations.iter().flat_map(|path| entries(path));
+        let served = inner.chain(locations.clone()).filter(|it| is_listening(it));
+        users.extend(served.map(|socket| format!("a process listens on {}", socket.display())));
+    }
+
+    if users.is_empty() {
+        return Ok(());
+    }
+    Err(conflict(format!(
+        "the instance is still in use: {}",
+        users.join("; ")
+    ))
+    .remedy_is("stop each of these processes, and run the same command again"))
+}
+
+/// The process's `--config`, if it is among `paths`. A proxy keeps none of its files open.
+fn config_among(process: &Path, paths: &[PathBuf]) -> Option<PathBuf> {
+    let line = fs::read(process.join("cmdline")).ok()?;
+    let line = String::from_utf8_lossy(&line).replace("\0--config=", "\0--config\0");
+    let named = line.split('\0').skip_while(|it| *it != "--config").nth(1)?;
+
+    // Only root sees the working directory of a process that guards its memory. It is most often this one's.
+    let directory = fs::read_link(process.join("cwd")).or_else(|_| std::env::current_dir());
+    let file = directory.ok()?.join(named);
+    let is_among = paths.iter().any(|path| is_within(&file, path));
+
+    let as_seen = process.join("root").join(file.strip_prefix("/").ok()?);
+    (is_among && !is_other_file(&as_seen, &file)).then_some(file)
+}
+
+fn open_file_among(process: &Path, locations: &[PathBuf]) -> Option<PathBuf> {
+    entries(&process.join("fd")).iter().find_map(|descriptor| {
+        let file = fs::read_link(descriptor).ok()?;
+        let is_among = locations.iter().any(|path| file.starts_with(path));
+        (is_among && !is_other_file(descriptor, &file)).then_some(file)
+    })
+}
+
+/// Whether a process has another file than this one under the same path, as in a container.
+fn is_other_file(theirs: &Path, ours: &Path) -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    identity(theirs).is_some_and(|theirs| Some(theirs) != identity(ours))
+}
+
+fn is_listening(path: &Path) -> bool {
+    let is_socket = path
+        .symlink_metadata()
+        .is_ok_and(|it| it.file_type().is_socket());
+    is_socket && UnixStream::connect(path).is_ok()
+}
