@@ -52,8 +52,12 @@ const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("lock", "Seal a D-TA immediately (alias: seal)"),
             ("session", "Let remote holders unlock (unseal) a D-TA"),
             (
+                "reshare",
+                "Replace holders, or renew their shares (alias: rekey)",
+            ),
+            (
                 "ceremony",
-                "Change holders (reshare, rekey), run a drill, reset the HSM PIN",
+                "Run a drill, reset the HSM PIN, or run a ceremony step by step",
             ),
             ("hsm", "Check, list, add and remove HSMs"),
             (

@@ -138,6 +138,7 @@ enum TopLevelCommand {
     Holder(ceremony::command::HolderCommand),
     Unlock(ceremony::unlock::UnlockArgs),
     Answer(ceremony::command::AnswerArgs),
+    Reshare(Box<ceremony::change::reshare::GuidedReshareArgs>),
     /// Open and close unlock sessions, and relay them to remote holders.
     #[command(
         subcommand,
@@ -377,6 +378,9 @@ fn run(command: TopLevelCommand) -> Result {
         TopLevelCommand::Holder(command) => ceremony::command::run_holder(command),
         TopLevelCommand::Unlock(args) => ceremony::unlock::run_unlock(args),
         TopLevelCommand::Answer(args) => ceremony::command::run_answer(args),
+        TopLevelCommand::Reshare(args) => {
+            ceremony::change::reshare::run_guided(*args, install::backup::after_command)
+        }
         TopLevelCommand::Session(command) => ceremony::unlock::run_session(command),
         TopLevelCommand::Lock(args) => commands::status::run_lock(args),
         TopLevelCommand::Status(args) => commands::status::status(&args),

@@ -10,11 +10,25 @@ use base::error::usage;
 /// Each alias, and the arguments that replace it. clap's own aliases cannot stand for a nested command or a flag.
 const ALIASES: &[(&str, &str)] = &[
     ("found", "init"),
-    ("rekey", "ceremony reshare"),
-    ("reshare", "ceremony reshare"),
+    ("rekey", "reshare"),
     ("seal", "lock"),
     ("unseal", "unlock"),
     ("version", "--version"),
+];
+
+/// Up to release 0.8.0, `dta reshare` stood for `dta ceremony reshare`, which does nothing without one of these flags.
+/// The guided command has none of them.
+const RESHARE_STEP_FLAGS: &[&str] = &[
+    "--abort",
+    "--commit",
+    "--hash",
+    "--open",
+    "--out",
+    "--papers",
+    "--remote",
+    "--request",
+    "--show",
+    "--submit",
 ];
 
 /// Commands that do not exist, and what to do instead. `|` separates alternatives, and the first match wins.
@@ -23,10 +37,10 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("operator rotate", "`dta customer rotate`"),
     ("operator seal", "`dta lock`"),
     ("operator unseal", "`dta unlock`"),
-    ("operator rekey", "`dta ceremony reshare`"),
+    ("operator rekey", "`dta reshare`"),
     (
         "operator",
-        "`dta init`, `dta unlock`, `dta lock`, `dta ceremony reshare` or `dta backup`",
+        "`dta init`, `dta unlock`, `dta lock`, `dta reshare` or `dta backup`",
     ),
     (
         "server",
@@ -40,7 +54,7 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("policy", "`dta customer policy`"),
     (
         "rotate",
-        "`dta customer rotate` for a master key, or `dta ceremony reshare` for the holders' shares",
+        "`dta customer rotate` for a master key, or `dta reshare` for the holders' shares",
     ),
     (
         "revoke",
@@ -50,7 +64,7 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("audit list|log|read|tail", "`dta audit show`"),
     (
         "holder add|remove|replace",
-        "`dta ceremony reshare`, which changes the holders",
+        "`dta reshare`, which changes the holders",
     ),
     ("holder copy", "`dta holder duplicate`"),
     ("holder create|generate|keygen", "`dta holder new`"),
@@ -101,7 +115,17 @@ pub(crate) fn expand_alias(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if let Some((_, expansion)) = ALIASES.iter().find(|(alias, _)| command == alias) {
         arguments.splice(index..=index, expansion.split(' ').map(OsString::from));
     }
+
+    if arguments[index] == "reshare" && arguments.iter().any(is_reshare_step_flag) {
+        arguments.insert(index, "ceremony".into());
+    }
     arguments
+}
+
+fn is_reshare_step_flag(argument: &OsString) -> bool {
+    let argument = argument.to_string_lossy();
+    let flag = argument.split('=').next().unwrap_or_default();
+    RESHARE_STEP_FLAGS.contains(&flag)
 }
 
 /// An error that names the real command, for a command line with an unknown subcommand.
@@ -148,7 +172,10 @@ mod tests {
         for (typed, meant) in [
             ("dta found east", "dta init east"),
             ("dta --json seal seal", "dta --json lock seal"),
-            ("dta help rekey", "dta help ceremony reshare"),
+            ("dta help rekey", "dta help reshare"),
+            ("dta reshare east --m 2", "dta reshare east --m 2"),
+            ("dta rekey --show", "dta ceremony reshare --show"),
+            ("dta reshare a --out=b", "dta ceremony reshare a --out=b"),
             ("dta ceremony reshare", "dta ceremony reshare"),
             ("dta user add version", "dta user add version"),
             ("dta", "dta"),

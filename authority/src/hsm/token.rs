@@ -37,7 +37,7 @@ const TAKEN_REMEDY: &str = "Do not restart or lock the authority. If you know th
     other machine and run `dta hsm reclaim` (docs/reference/operations/troubleshooting.md)";
 
 /// The remedy for an unlocked authority whose seal key is lost.
-const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock the authority. Reshare now, because that generates a new seal key. A reshare needs every \
+const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock the authority. Reshare now with `dta reshare`, because that generates a new seal key. A reshare needs every \
     HSM. If a spare HSM has failed permanently, first run `dta hsm gone` and `dta hsm remove` for it \
     (docs/reference/operations/troubleshooting.md)";
 

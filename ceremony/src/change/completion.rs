@@ -55,10 +55,7 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
         }
         C::verify(&reply.papers.transcript, &chain, &self.plan)?;
 
-        if let Some(touched) = cli_support::operator_client::modified_instance() {
-            let epoch = chain.current().unlock.epoch().number();
-            current_set_plan::store(&touched.instance, epoch.into(), &self.request.plan);
-        }
+        store_plan(&chain, &self.request.plan);
         Ok(VerifiedCommit { chain, reply })
     }
 
@@ -71,5 +68,13 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
                 C::DONE
             );
         })
+    }
+}
+
+/// Gives the instance that this command has changed a copy of the committed plan.
+pub(super) fn store_plan(chain: &ManifestChain, text: &str) {
+    if let Some(touched) = cli_support::operator_client::modified_instance() {
+        let epoch = chain.current().unlock.epoch().number();
+        current_set_plan::store(&touched.instance, epoch.into(), text);
     }
 }

@@ -80,7 +80,7 @@ pub(super) struct ChangeOperations {
 }
 
 /// The step to run. Without any of these flags, all steps run at one terminal.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct ModeArgs {
     /// Start the change, and leave it open for remote holders to answer.
@@ -368,10 +368,17 @@ fn write_documents<C: ChangeCeremony>(change: &C) -> Result {
     Ok(())
 }
 
-pub(super) fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
-    let report: ChangeAbortReply = socket.call(C::OPERATIONS.abort)?;
+/// Aborts the open change. Fails if there is none.
+pub(super) fn abort_open<C: ChangeCeremony>(
+    socket: &OperatorSocketArgs,
+) -> Result<ChangeAbortReply> {
+    let report = socket.call(C::OPERATIONS.abort)?;
     warn_about_leftover_keys(&report);
+    Ok(report)
+}
 
+pub(super) fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
+    let report = abort_open::<C>(socket)?;
     if is_json() {
         return print_json(&report);
     }

@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::files::{self, FileVisibility};
+use base::files::{self, FileError, FileVisibility};
 use base::{Error, ExitKind, Result};
 use operator_protocol::operator::ChangeDocuments;
 use operator_protocol::transcript::SignableTranscript;
@@ -58,6 +58,54 @@ pub(super) fn write(
 ) -> Result<Vec<PathBuf>> {
     ActiveShareSets::from_chain(chain).move_void_shares(out);
 
+    let contents = file_contents(out, chain, documents)?;
+    for (path, _) in &contents {
+        files::ensure_absent(path)?;
+    }
+    for (path, bytes) in &contents {
+        files::create(path, bytes, FileVisibility::Public)?;
+    }
+    Ok(contents.into_iter().map(|(path, _)| path).collect())
+}
+
+/// Like [`write`], but accepts the documents that a killed command has written already.
+pub(super) fn write_missing(
+    out: &Path,
+    chain: &ManifestChain,
+    documents: &ChangeDocuments<impl SignableTranscript>,
+) -> Result<Vec<PathBuf>> {
+    ActiveShareSets::from_chain(chain).move_void_shares(out);
+
+    let contents = file_contents(out, chain, documents)?;
+    for (path, bytes) in &contents {
+        create_unless_identical(path, bytes, FileVisibility::Public)?;
+    }
+    Ok(contents.into_iter().map(|(path, _)| path).collect())
+}
+
+/// Creates a file. Refuses an existing one, unless it has these very contents.
+pub(super) fn create_unless_identical(
+    path: &Path,
+    contents: &[u8],
+    visibility: FileVisibility,
+) -> Result {
+    let length = u64::try_from(contents.len()).unwrap_or(u64::MAX);
+    match files::create(path, contents, visibility) {
+        Err(FileError::Exists(_))
+            if files::read(path, length).is_ok_and(|stored| *stored == contents) =>
+        {
+            Ok(())
+        }
+        created => Ok(created?),
+    }
+}
+
+/// Each document's path in `out`, with its contents.
+fn file_contents(
+    out: &Path,
+    chain: &ManifestChain,
+    documents: &ChangeDocuments<impl SignableTranscript>,
+) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     let hash = documents.transcript.transcript.manifest_hash();
     let mut manifests = chain.manifests().iter();
     let at = manifests.position(|signed| signed.manifest.hash() == hash);
@@ -74,18 +122,8 @@ pub(super) fn write(
         Some(keys) => (ChangeDocumentSet::Hsms, keys.as_bytes().to_vec()),
     };
 
-    let paths: Vec<_> = kind.paths(out, at + 1).collect();
-    paths
-        .iter()
-        .try_for_each(|path| files::ensure_absent(path))?;
-
-    for (path, bytes) in paths
-        .iter()
-        .zip([manifest, documents.transcript.to_bytes(), keys])
-    {
-        files::create(path, &bytes, FileVisibility::Public)?;
-    }
-    Ok(paths)
+    let contents = [manifest, documents.transcript.to_bytes(), keys];
+    Ok(kind.paths(out, at + 1).zip(contents).collect())
 }
 
 /// Creates the directory with access for its owner only, unless it exists.

@@ -27,7 +27,8 @@ pub fn read(
     Ok(approvals)
 }
 
-fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
+/// The file at `path`, or the approvals in that directory.
+pub(crate) fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
@@ -49,7 +50,7 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     Ok(files)
 }
 
-fn read_one(path: &Path) -> Result<(String, SignedApproval)> {
+pub(crate) fn read_one(path: &Path) -> Result<(String, SignedApproval)> {
     let signed = SignedApproval::parse(&files::read(path, MAX_APPROVAL_LEN)?).map_err(|error| {
         Error::new(ExitKind::Refused, format!("{}: {error}", path.display()))
             .remedy_is("pass the file that `dta ceremony approve` wrote")

@@ -12,7 +12,7 @@ use cli_support::instance_files::entries;
 use operator_protocol::plan::{self, CeremonyPlan};
 use quorum::ManifestChain;
 
-fn stored_path(instance: &Instance, epoch: u64) -> PathBuf {
+pub(crate) fn stored_path(instance: &Instance, epoch: u64) -> PathBuf {
     instance.etc(&format!("epoch-{epoch}.plan"))
 }
 
@@ -52,11 +52,17 @@ pub fn find(instance: &Instance, chain: &ManifestChain) -> Option<CeremonyPlan> 
     let epoch = chain.current().unlock.epoch().number();
 
     fitting(&stored_path(instance, epoch.into())).or_else(|| {
-        let mut here = entries(Path::new("."));
-        here.retain(|file| file.is_file() && file.extension().is_some_and(|it| it == "toml"));
+        let here = toml_files_here();
         let mut plans = here.iter().filter_map(fitting);
         plans.next().filter(|_| plans.next().is_none())
     })
+}
+
+/// The files in the current directory that may be plans.
+pub(crate) fn toml_files_here() -> Vec<PathBuf> {
+    let mut here = entries(Path::new("."));
+    here.retain(|file| file.is_file() && file.extension().is_some_and(|it| it == "toml"));
+    here
 }
 
 #[cfg(test)]

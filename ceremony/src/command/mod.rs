@@ -29,7 +29,7 @@ pub enum CeremonyCommand {
     Rehearse(rehearse::command::RehearseArgs),
     /// Run only the initial key ceremony, from a plan. This is one step of `dta init`.
     Run(init::command::InitCeremonyArgs),
-    /// Rekey a running D-TA: change its holders or threshold, using a plan from `ceremony plan --succeeds`.
+    /// Run the steps of `dta reshare` one by one, using a plan from `ceremony plan --succeeds`.
     #[command(alias = "rekey")]
     Reshare(change::reshare::command::ReshareArgs),
     /// Recover a D-TA on another HSM, from a backup and with its recovery quorum.

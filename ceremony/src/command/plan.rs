@@ -10,7 +10,7 @@ use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{InstanceArgs, fingerprint, step_log};
 use holder::plan_approval::{hsm_summary, summary};
 use operator_protocol::operator::{OperatorOp, StatusReport};
-use operator_protocol::plan::template::recovery_template;
+use operator_protocol::plan::template::successor_template;
 use operator_protocol::plan::{
     self, AnyPlan, CeremonyPlan, HolderSetPlan, HsmChangePlan, PlanPredecessor, PlanTemplateInput,
     PlannedHsmToken, TemplateHolderSet,
@@ -136,7 +136,7 @@ pub(crate) fn run_plan(args: CeremonyPlanArgs) -> Result {
             } else {
                 Vec::new()
             };
-            recovery_template(input, before, &staying)
+            successor_template(input, before, &staying)
         }
         None => plan::template(input),
     };

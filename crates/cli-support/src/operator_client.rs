@@ -173,23 +173,33 @@ impl OperatorSocketArgs {
         let unlocks = matches!(op, OperatorOp::ShareSubmit { .. });
         let reply = send_with_login_uid(path, op, login_uid(), TIMEOUT);
 
-        if (changes || unlocks)
-            && let Ok(Some(instance)) = self.instance()
-        {
+        if changes || unlocks {
+            let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
+            self.note_modified(changes && is_confirmed);
+            if commits && is_confirmed {
+                self.note_new_manifest();
+            }
+        }
+
+        reply
+    }
+
+    fn note_modified(&self, is_changed: bool) {
+        if let Ok(Some(instance)) = self.instance() {
             let mut modified = lock(&MODIFIED_INSTANCE);
             let modified = modified.get_or_insert(ModifiedInstance {
                 instance,
                 is_changed: false,
             });
-
-            let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
-            modified.is_changed |= changes && is_confirmed;
-            if commits && is_confirmed {
-                *lock(&NEW_MANIFEST) = Some(modified.instance.clone());
-            }
+            modified.is_changed |= is_changed;
         }
+    }
 
-        reply
+    /// Notes for [`instance_with_new_manifest`] that this command has committed a change, or completes the work of a
+    /// command that was killed after its commit.
+    pub fn note_new_manifest(&self) {
+        self.note_modified(true);
+        *lock(&NEW_MANIFEST) = modified_instance().map(|modified| modified.instance);
     }
 }
 

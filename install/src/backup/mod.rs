@@ -144,13 +144,18 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, destination: &Path
 }
 
 /// Backs up what a command has changed, and says what to keep after a ceremony. It writes only to standard error.
+///
+/// Only the first call acts, so a command that has a step after its backup may call this itself.
 pub fn after_command() {
-    catch_up::after_command();
+    static FIRST_CALL: std::sync::Once = std::sync::Once::new();
+    FIRST_CALL.call_once(|| {
+        catch_up::after_command();
 
-    if let Some(instance) = instance_with_new_manifest() {
-        cli_support::terminal_io::redirect_to_stderr();
-        print_what_to_keep(&instance, InstanceKind::Dta);
-    }
+        if let Some(instance) = instance_with_new_manifest() {
+            cli_support::terminal_io::redirect_to_stderr();
+            print_what_to_keep(&instance, InstanceKind::Dta);
+        }
+    });
 }
 
 /// The folder's copy of the log. A kill can leave it under its second name, until the next backup.

@@ -16,7 +16,7 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Holders,
                 format!("the shares of epoch {epoch} are not bound to their manifest, so former holders can deceive a \
                     holder who has no checkpoint (.seen) file"),
-                "upgrade the authority to this release, and then run a reshare; the holders can stay the same \
+                "upgrade the authority to this release, and then run `dta reshare`; the holders can stay the same \
                  (docs/guide/ceremonies/reshare.md)",
             );
         } else if chain.check_pinned().is_err() {

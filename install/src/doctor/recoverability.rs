@@ -101,7 +101,7 @@ fn risks(
         risks.push((
             format!("the D-TA needs {n} of {n} shares and has no recovery quorum, so losing one share would \
                 lose every master secret"),
-            "reshare to more holders, or add a recovery quorum (docs/guide/ceremonies/reshare.md)".to_owned(),
+            "add holders with `dta reshare --add FILE`, or add a recovery quorum (docs/guide/ceremonies/reshare.md)".to_owned(),
         ));
     }
 

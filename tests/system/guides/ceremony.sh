@@ -62,36 +62,36 @@ empty_machine moved
 room+=(--pin-file plain/etc/dta/east/pin --tls-key plain/etc/dta/east/tls.key)
 follow 'guide/operations/restore.md#Move a D-TA' 2
 
-# Dave replaces Bob.
+# Dave replaces Bob. Alice and Dave are elsewhere, and Carol comes to the machine.
 new_keys dave erin
-follow 'guide/ceremonies/reshare.md#Plan' 1
-approve reshare.toml
-enter alice carol dave
-bring ceremony unlock alice carol
-follow 'guide/ceremonies/reshare.md#At one terminal' 1
+enter
+if follow 'guide/ceremonies/reshare.md#Replace a holder' 1; then exit 1; fi
+approve east-reshare-2.toml
+if follow 'guide/ceremonies/reshare.md#Replace a holder' 2; then exit 1; fi
+reshare=(reshare-request.txt --purpose reshare --plan reshare.toml)
+receive() { cp east-reshare-2.toml reshare.toml; cp east-reshare-2-request.txt reshare-request.txt; }
+receive
+SHARE=$(share ceremony unlock alice)
+follow 'reference/ceremonies/holders.md#A reshare' 1
+dta answer "${reshare[@]}" --holder-key dave.holder --dir new-share --out dave.txt
+second_round new-share alice dave
+enter carol
+bring ceremony unlock carol
+follow 'guide/ceremonies/reshare.md#Replace a holder' 3
 ln -s ceremony east-ceremony
 follow 'guide/ceremonies/reshare.md#Verify' 1
-follow 'guide/ceremonies/reshare.md#Write the ceremony documents again' 1
-mv reshare second
+follow 'guide/ceremonies/reshare.md#When a reshare stops' 1
 
-# Erin replaces Carol, by mail.
-dta ceremony plan --authority east --m 2 --hsm-config "$MACHINE/etc/dta/east/hsm.toml" \
-  --holder-pub alice.holder.pub --holder-pub dave.holder.pub --holder-pub erin.holder.pub \
-  --approver-pub xena.holder.pub --approver-pub yves.holder.pub --succeeds second/manifest-2.json >reshare.toml
-approve reshare.toml
-by_mail=(alice dave erin)
-follow 'guide/ceremonies/reshare.md#By email' 1
-SHARE=$(share second unlock alice)
-follow 'reference/ceremonies/holders.md#A reshare' 1
-reshare=(reshare-request.txt --purpose reshare --plan reshare.toml)
-dta answer "${reshare[@]}" --share "$(share second unlock dave)" --holder-key dave.holder --dir dave --out dave.txt
-dta answer "${reshare[@]}" --holder-key erin.holder --dir erin --out erin.txt
-dta ceremony reshare --submit dave.txt
-dta ceremony reshare --submit erin.txt
-follow 'guide/ceremonies/reshare.md#By email' 2 3
-MANIFEST=reshare/manifest-3.json
-chain=(--manifest ceremony/manifest.json --manifest second/manifest-2.json --manifest "$MANIFEST")
-dta ceremony verify --transcript reshare/transcript-3.json --plan reshare.toml "${chain[@]}"
+# Erin replaces Carol, with everybody at the machine.
+enter
+if dta reshare --remove carol --add erin.holder.pub; then exit 1; fi
+approve east-reshare-3.toml
+enter alice dave erin
+bring new-share unlock alice dave
+dta reshare
+MANIFEST=east-reshare-3/manifest-3.json
+chain=(--manifest ceremony/manifest.json --manifest east-reshare-2/manifest-2.json --manifest "$MANIFEST")
+dta ceremony verify --transcript east-reshare-3/transcript-3.json --plan east-reshare-3.toml "${chain[@]}"
 
 # A second HSM comes and goes.
 dta setup east-2 --public-authority localhost:8444 --softhsm --self-signed
@@ -176,18 +176,24 @@ follow 'reference/ceremonies/hsms.md#Finish a change' 1
 # --- With holders who cannot travel --------------------------------------------------------------
 
 new_machine afar
-rm -rf ceremony reshare east.backup ./*-request.txt ./*-drill.txt report.json taken
+rm -rf ceremony east-reshare-* east.backup ./*-request.txt ./*-drill.txt report.json taken
 enter olga
 follow 'reference/by-hand/dta.md#With holders who cannot travel' 1
 SHARE=$(share ceremony unlock olga)
 follow 'reference/by-hand/dta.md#With holders who cannot travel' 2
-approve reshare.toml
-follow 'reference/by-hand/dta.md#With holders who cannot travel' 3
+enter
+if follow 'reference/by-hand/dta.md#With holders who cannot travel' 3; then exit 1; fi
+approve east-reshare-2.toml
+enter olga
+bring ceremony unlock olga
+if dta reshare; then exit 1; fi
+enter
+receive
 by_mail=(alice bob carol fred gina hans)
 for name in "${by_mail[@]}"; do
   dta answer "${reshare[@]}" --holder-key "$name.holder" --dir taken --out "$name-afar.txt"
-  dta ceremony reshare --submit "$name-afar.txt"
 done
+second_round taken "${by_mail[@]}"
 follow 'reference/by-hand/dta.md#With holders who cannot travel' 4
 
 follow 'guide/ceremonies/unlocking.md#A remote drill' 1
@@ -196,7 +202,7 @@ follow 'reference/ceremonies/holders.md#A drill' 1
 follow 'guide/ceremonies/unlocking.md#A remote drill' 2
 dta answer drill-request.txt --purpose drill --share "$(share taken unlock bob)" --holder-key bob.holder --out bob-drill.txt
 dta ceremony drill --submit bob-drill.txt
-MANIFEST=reshare/manifest-2.json
+MANIFEST=east-reshare-2/manifest-2.json
 enter fred gina
 bring taken domain fred gina
 follow 'guide/ceremonies/unlocking.md#The recovery quorum' 1 2

@@ -94,7 +94,7 @@ dta() {
     "holder new "*) typed=(--passphrase-file passphrase) ;;
     "ceremony run "* | "ceremony recover "* | "ceremony drill --domain" | "hsm add add.toml" | \
       "ceremony admin reset-pin" | "ceremony admin renew") typed=("${room[@]}") ;;
-    "ceremony reshare reshare.toml") [[ " $* " = *" --open "* ]] || typed=("${room[@]}") ;;
+    "reshare "*) typed=(--yes "${room[@]}") ;;
   esac
   for argument in "$@" "${typed[@]}"; do
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
@@ -140,6 +140,9 @@ approve() { # PLAN
   dta ceremony approve "$1" --holder-key xena.holder
   dta ceremony approve "$1" --holder-key yves.holder
 }
+
+# second_round DIRECTORY NAME...: only remote holders with a hardware key answer a reshare twice.
+second_round() { :; }
 
 # Founds a D-TA by plan.toml.
 found() {

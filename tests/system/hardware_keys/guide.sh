@@ -10,7 +10,6 @@ dta() {
       case $3 in carol | hans | bea) kind=tag ;; esac
       "$PLUGINS/age-plugin-stick" --generate "$3" $kind >"$3.identity"
       set -- "$@" --identity-file "$3.identity" --recipient "$(sed -n 's/^# recipient: //p' "$3.identity")" ;;
-    "ceremony reshare --commit"*) second_round ;;
     "ceremony recover"* | "ceremony admin renew"*)
       if STICK_SEALS=no PATH=$PLUGINS:$PATH keyboard_dta "$@" >"not-sealed-$2.txt" 2>&1; then return 1; fi ;;
   esac
@@ -20,10 +19,9 @@ dta() {
 # Holders with a tagged recipient have their shares already.
 second_round() {
   local name
-  dta ceremony reshare --request --out second-request.txt
-  for name in "${by_mail[@]}"; do
+  if dta reshare; then return 1; fi
+  for name in "${@:2}"; do
     grep -q age1stick "$name.identity" || continue
-    dta answer second-request.txt --purpose reshare --plan reshare.toml --holder-key $name.holder --dir taken >$name-2.txt
-    dta ceremony reshare --submit $name-2.txt
+    dta answer east-reshare-2-request.txt --purpose reshare --plan reshare.toml --holder-key $name.holder --dir "$1" >$name-2.txt
   done
 }

@@ -266,7 +266,7 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
 pub(crate) fn urges_a_reshare(output: &CommandOutput) -> bool {
     Vec::from_iter(output.stderr.split_whitespace())
         .join(" ")
-        .contains("Reshare now with `dta ceremony reshare`")
+        .contains("Reshare now with `dta reshare`")
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod network;
 mod recovering;
 mod rekeying;
 mod removing;
+mod resharing;
 mod restoring;
 mod scenarios;
 

@@ -1,5 +1,6 @@
 //! A D-TA gets other holders.
 
+mod guided;
 mod leftover_shares;
 pub mod remote_reshare;
 pub mod reshare;

@@ -39,8 +39,8 @@ mod smoke {
             "[ 1/10]",
             "unlock set: 3 of 4 instead of 2 of 3",
             "joining: handover-new-2, handover-new-3, handover-new-4; leaving: handover-holder-2, handover-holder-3",
-            "handover-new-4 confirmed it",
-            "destroyed on the HSM and confirmed gone",
+            "handover-new-4 has saved new share 4 of 4, and confirmed",
+            "was destroyed on the HSM",
             "From now on 3 of 4 holders unlock it; the old shares no longer work.",
         ] {
             let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");

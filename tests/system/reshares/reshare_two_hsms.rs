@@ -135,7 +135,7 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     assert!(printed.contains("[10/10]"), "{printed}");
     for hsm in [&pair.dta.hsm, &pair.second] {
         let serial = hsm.client().token_info().unwrap().serial;
-        let wanted = format!("destroyed on HSM {serial} and confirmed gone");
+        let wanted = format!("was destroyed on HSM {serial}");
         assert!(flat(&printed).contains(&wanted), "{printed}");
         let refused = try_to_open(&pair.dta, &backup, hsm).unwrap_err();
         assert!(refused.contains("seal key"), "{refused}");

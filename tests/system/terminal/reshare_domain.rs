@@ -43,7 +43,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     assert!(
         Vec::from_iter(stdout.split_whitespace())
             .join(" ")
-            .contains("recovery share 2 of 2 written, read back and decrypted; gina confirmed it"),
+            .contains("gina has saved new recovery share 2 of 2"),
         "{stdout}"
     );
     assert!(

@@ -54,7 +54,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     take_old_holder_turn(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
     take_old_holder_turn(&mut terminal, &dta, 1);
-    type_ahead(&mut terminal, "share 1 of 1 written");
+    type_ahead(&mut terminal, "has saved new share 1 of 1");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);

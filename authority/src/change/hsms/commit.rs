@@ -67,7 +67,7 @@ impl Controller {
         let mut retired = KeyRetirementOutcome::default();
         let unfinished = match anchored {
             Err(problem) if is_rescue => Some(format!(
-                "{}. Reshare now, and keep even the earlier backups until then",
+                "{}. Reshare now with `dta reshare`, and keep even the earlier backups until then",
                 problem.detail()
             )),
             Err(problem) => Some(problem.detail().to_owned()),

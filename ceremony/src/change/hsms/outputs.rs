@@ -68,7 +68,7 @@ pub(super) fn warn_reshare_needed() {
     print_diagnostic(
         "warning: ",
         "Whoever has a removed HSM's keys, or a copy of that HSM, can request the holders' shares and decrypt an \
-         earlier backup with them. Reshare now with `dta ceremony reshare`, unless you have done so since the \
+         earlier backup with them. Reshare now with `dta reshare`, unless you have done so since the \
          removal. Then destroy the old shares.",
     );
 }

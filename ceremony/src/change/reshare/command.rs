@@ -16,7 +16,7 @@ use quorum::ManifestChain;
 
 use super::progress::print_progress;
 use super::{ReshareDocuments, backup_warning, submit, verify_reshare};
-use crate::change::completion::ChangeCommitter;
+use crate::change::completion::{ChangeCommitter, VerifiedCommit};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
 use crate::change::outputs::ChangeDocumentSet;
 use crate::cli::parse_name_and_fingerprint;
@@ -128,6 +128,41 @@ pub(crate) fn run(args: ReshareArgs) -> Result {
 }
 
 impl ReshareArgs {
+    /// The arguments with which the guided command runs the steps. Shares and documents go to `out`.
+    pub(super) fn for_steps(
+        out: PathBuf,
+        people: ReshareHolderArgs,
+        socket: OperatorSocketArgs,
+    ) -> Self {
+        Self {
+            plan: None,
+            mode: ModeArgs::default(),
+            minutes: None,
+            out: Some(out),
+            answer: None,
+            approvals: Vec::new(),
+            people,
+            socket,
+        }
+    }
+
+    /// Commits the open reshare. Also returns the files written: the waived holders' shares, and the documents.
+    pub(super) fn commit_and_write(
+        &self,
+        open: &ChangeInProgress<ReshareProgress>,
+    ) -> Result<(VerifiedCommit<ReshareTranscript>, Vec<PathBuf>)> {
+        let committer = ChangeCommitter::prepare(self, &open.request)?;
+        // The authority refuses an incomplete reshare, and reports who is missing.
+        let mut files = match &open.progress.missing {
+            Some(_) => Vec::new(),
+            None => submit::write_waived_shares(self.out()?, &open.request, &open.progress)?,
+        };
+
+        let done = committer.commit()?;
+        files.extend(committer.write(&done)?);
+        Ok((done, files))
+    }
+
     pub(crate) fn plan(&self) -> Result<&Path> {
         self.plan.as_deref().ok_or_else(|| {
             Error::new(ExitKind::Usage, "a plan is needed")
@@ -230,16 +265,8 @@ impl ChangeCeremony for ReshareArgs {
     }
 
     fn commit(&self, open: &ChangeInProgress<ReshareProgress>) -> Result {
-        let committer = ChangeCommitter::prepare(self, &open.request)?;
-        // The authority refuses an incomplete reshare, and reports who is missing.
-        let mut files = match &open.progress.missing {
-            Some(_) => Vec::new(),
-            None => submit::write_waived_shares(self.out()?, &open.request, &open.progress)?,
-        };
-
-        let done = committer.commit()?;
-        files.extend(committer.write(&done)?);
-        submit::print_result(&open.request, &done, &files)
+        let (done, files) = self.commit_and_write(open)?;
+        submit::print_result(open.request.chain.current(), &done, &files)
     }
 
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {

@@ -150,6 +150,54 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     })
 }
 
+/// Lets the holders who are present answer an open reshare, which stays open. Returns the key files of those who have.
+pub(super) fn add_answers(
+    args: &ReshareArgs,
+    plan: &CeremonyPlan,
+    open: &ChangeInProgress<ReshareProgress>,
+) -> Result<Vec<PathBuf>> {
+    let _quiet = args.is_interactive().then(EchoOffGuard::begin);
+    let ChangeInProgress { request, progress } = open;
+    for name in &args.people.waived {
+        check_waivable(plan, name)?;
+    }
+
+    let opener = ReshareOpener::EarlierCommand;
+    let copies = ShareCopySettings::read(args.people.copy_options(), plan, args.is_interactive())?;
+    let queue = args.arrivals(plan, &request.chain, opener)?;
+    create_directory(args.out()?)?;
+
+    let mut ceremony = InPersonReshare {
+        args,
+        proposed: ProposedReshare {
+            request,
+            plan,
+            reviewed: &review_proposal(request.unverified_proposal(plan))?,
+        },
+        opener,
+        progress: progress.clone(),
+        keyboard: SharedKeyboard::default(),
+        copies,
+        out: args.out()?,
+        key_files: Vec::new(),
+        consents_due: 0,
+        unreported: request
+            .encrypted_shares()
+            .filter(|(kind, holder, _)| !has_confirmed(progress, *kind, holder.name.as_str()))
+            .collect(),
+        taken: Vec::new(),
+        waivers: Vec::new(),
+        // The numbers of the printed script mean nothing in a reshare that takes several runs.
+        steps: StepPrinter::new(0, false),
+        side_effects: &mut ReshareSideEffects::default(),
+    };
+    ceremony.take_turns(queue)?;
+
+    // The operator is next, and must not see the last holder's screen.
+    ceremony.keyboard.vacate()?;
+    Ok(ceremony.key_files)
+}
+
 impl ReshareArgs {
     fn turn(&self) -> HolderTurn {
         self.people.holder_files().turn(EchoTarget::Nowhere)
@@ -233,7 +281,7 @@ pub(super) struct InPersonReshare<'a> {
 }
 
 impl InPersonReshare<'_> {
-    fn perform(&mut self, mut queue: HolderQueue<'_>) -> Result {
+    fn perform(&mut self, queue: HolderQueue<'_>) -> Result {
         let ProposedReshare { plan, reviewed, .. } = self.proposed;
         self.print_deadline();
 
@@ -244,20 +292,7 @@ impl InPersonReshare<'_> {
             self.steps.print_step(steps::change(&change));
         }
 
-        while let Some(PresentHolder {
-            key_file,
-            key,
-            share,
-        }) = queue.next_holder(&mut self.keyboard)?
-        {
-            self.run_turn(&key_file, &key, share.as_ref().map(|(_, share)| share))?;
-        }
-        if self.args.calls_holders(self.opener) {
-            self.call_old_holders()?;
-            self.call_new_holders()?;
-        }
-
-        self.report_rest()?;
+        self.take_turns(queue)?;
         match &self.progress.missing {
             None => self.commit(),
             Some(missing) if self.opener == ReshareOpener::ThisCommand => {
@@ -272,6 +307,24 @@ impl InPersonReshare<'_> {
             }
             Some(_) => self.leave_open(),
         }
+    }
+
+    /// Gives a turn to the holders on the command line, and then to those who are called.
+    fn take_turns(&mut self, mut queue: HolderQueue<'_>) -> Result {
+        while let Some(PresentHolder {
+            key_file,
+            key,
+            share,
+        }) = queue.next_holder(&mut self.keyboard)?
+        {
+            self.run_turn(&key_file, &key, share.as_ref().map(|(_, share)| share))?;
+        }
+        if self.args.calls_holders(self.opener) {
+            self.call_old_holders()?;
+            self.call_new_holders()?;
+        }
+
+        self.report_rest()
     }
 
     fn print_deadline(&self) {
@@ -522,7 +575,7 @@ impl InPersonReshare<'_> {
 
         let files = [self.side_effects.files.clone(), committer.write(&done)?].concat();
         update_holder_checkpoints(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
-        submit::print_result(request, &done, &files)
+        submit::print_result(request.chain.current(), &done, &files)
     }
 
     /// Leaves the reshare open for the remote holders who have yet to answer.

@@ -1,4 +1,4 @@
-//! `dta ceremony reshare`: the holders' and the operator's side. `operator_protocol::change::reshare` has the protocol.
+//! `dta reshare` and `dta ceremony reshare`: the holders' and the operator's side. `operator_protocol::change::reshare` has the protocol.
 
 pub(crate) mod answer;
 mod attendance;
@@ -7,6 +7,7 @@ mod call_holders;
 mod cleanup;
 pub(crate) mod command;
 mod fingerprint_check;
+mod guided;
 mod in_person;
 mod new_share;
 mod progress;
@@ -19,5 +20,6 @@ pub(crate) mod testing;
 mod tests;
 mod verify;
 
+pub use guided::{GuidedReshareArgs, run_guided};
 pub use holder::reshare::{NewShareMismatch, ReviewedReshare, decrypt_new_share, review_proposal};
 pub use verify::{ReshareDocuments, verify_reshare};

@@ -183,7 +183,7 @@ fn exceptions() -> ScriptSection {
         ),
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
-            "The command fails before everything is encrypted under the new set",
+            "The command fails before the new shares have replaced the old ones",
             "The old shares are still valid. Write down the error, destroy the new shares and start section 4 again.".to_owned(),
         ),
         (

@@ -44,7 +44,9 @@ pub(super) fn proposal(
     epoch: impl Display,
 ) -> CeremonyStep {
     let hash = plan.hash;
-    let line = format!("the authority proposes set {set_id}, epoch {epoch}, following plan {hash}");
+    let line = format!(
+        "the authority has prepared the new shares (set {set_id}, epoch {epoch}) for plan {hash}"
+    );
     CeremonyStep::new("proposal", line)
 }
 
@@ -60,8 +62,9 @@ pub(super) fn share(
 ) -> CeremonyStep {
     let of = set_prefix(set);
     let n = plan.set(set).map_or(0, |set| set.threshold.n());
-    let line =
-        format!("{of}share {index} of {n} written, read back and decrypted; {name} confirmed it");
+    let line = format!(
+        "{name} has saved new {of}share {index} of {n}, and confirmed that it can be decrypted"
+    );
     CeremonyStep::new(SHARE, line)
 }
 
@@ -74,7 +77,7 @@ pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> Ceremony
 }
 
 pub(super) fn commit() -> CeremonyStep {
-    CeremonyStep::new("commit", "everything is encrypted under the new set")
+    CeremonyStep::new("commit", "the new shares have replaced the old ones")
 }
 
 /// An old seal key was destroyed. Its HSM is named only if the D-TA has several.
@@ -85,6 +88,6 @@ pub(super) fn destroy(manifest: &Manifest, key: impl Display, hsm: impl Display)
     };
     CeremonyStep::new(
         "destroy",
-        format!("seal key {key} destroyed on {place} and confirmed gone"),
+        format!("the old seal key {key} was destroyed on {place}"),
     )
 }

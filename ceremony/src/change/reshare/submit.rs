@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::files::{self, FileError, FileVisibility};
+use base::files::FileVisibility;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
@@ -36,14 +36,7 @@ pub(super) fn write_waived_share(
         absent,
     ));
 
-    let is_there = |path: &Path| {
-        let length = u64::try_from(encrypted.len()).unwrap_or(u64::MAX);
-        files::read(path, length).is_ok_and(|stored| *stored == encrypted.as_bytes())
-    };
-    match files::create(&path, encrypted.as_bytes(), FileVisibility::Secret) {
-        Err(FileError::Exists(path)) if is_there(&path) => {}
-        made => made?,
-    }
+    outputs::create_unless_identical(&path, encrypted.as_bytes(), FileVisibility::Secret)?;
     Ok(path)
 }
 
@@ -102,9 +95,9 @@ pub(super) fn submit(
     Ok(progress)
 }
 
-/// Announces the new set. `files` are its shares and documents.
+/// Announces the set that has replaced the one in the manifest `before`. `files` are its shares and documents.
 pub(super) fn print_result(
-    request: &ManifestChangeRequest,
+    before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
 ) -> Result {
@@ -129,7 +122,7 @@ pub(super) fn print_result(
     }
 
     println!();
-    warn_no_backup_yet(&request.chain, chain);
+    warn_no_backup_yet(before, chain);
     println!(
         "From now on {} holders unlock it; the old shares no longer work.",
         set.threshold()
@@ -166,7 +159,7 @@ pub(super) fn print_result(
     if files.iter().any(|file| paper::parse_path(file).is_some()) {
         print_deletion_advice();
     }
-    if chain.current().domain != request.chain.current().domain {
+    if chain.current().domain != before.domain {
         print_wrapped("Then: ", DRILL_NEXT);
     }
 
@@ -178,8 +171,8 @@ pub(super) fn print_result(
 }
 
 /// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
-fn warn_no_backup_yet(before: &ManifestChain, after: &ManifestChain) {
-    let loss = if before.current().domain.is_some() {
+fn warn_no_backup_yet(before: &Manifest, after: &ManifestChain) {
+    let loss = if before.domain.is_some() {
         "means that the recovery quorum must recover the D-TA from an earlier backup"
     } else {
         "can destroy every master secret"

@@ -98,7 +98,7 @@ impl AuthorityCondition {
                     "the removed HSM {serial} may still have its keys, so anyone who has that HSM can ask the holders \
                      for their current shares"
                 ),
-                "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, reshare \
+                "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, run `dta reshare` \
                  (docs/guide/ceremonies/reshare.md)",
             ),
             Self::ReshareNeeded { serial } => (
@@ -108,7 +108,7 @@ impl AuthorityCondition {
                     "HSM {serial} was removed and no reshare has followed, so any copy of that HSM, an earlier \
                      backup and the holders' current shares can decrypt the master keys"
                 ),
-                "Reshare now with `dta ceremony reshare`, and then destroy the old shares \
+                "Reshare now with `dta reshare`, and then destroy the old shares \
                  (docs/guide/ceremonies/reshare.md)",
             ),
             Self::TilesNotWritten { reason } => (

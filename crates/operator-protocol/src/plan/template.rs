@@ -105,9 +105,9 @@ pub fn template(input: PlanTemplateInput<'_>) -> Result<String, PlanTemplateErro
     write_plan(input, &planned_holders(input.holders), &DEFAULT_SUITES)
 }
 
-/// Writes the plan that recovers the D-TA of the manifest `before`, with the same suites. The `staying` holders come
-/// before those of `input`.
-pub fn recovery_template(
+/// Writes the plan that recovers or reshares the D-TA of the manifest `before`, with the same suites. The `staying`
+/// holders come before those of `input`.
+pub fn successor_template(
     input: PlanTemplateInput<'_>,
     before: &Manifest,
     staying: &[PlannedHolder],
@@ -117,11 +117,7 @@ pub fn recovery_template(
         Some(suites) => suites.iter().map(Name::as_str).collect(),
         None => DEFAULT_SUITES.to_vec(),
     };
-    let mut text = write_plan(input, &holders, &suites)?.replacen(
-        "dta init NAME",
-        "dta restore PATH --new-hsm",
-        1,
-    );
+    let mut text = write_plan(input, &holders, &suites)?;
 
     // An earlier plan has allowed these people two sets.
     let holds_two = |holder: &PlannedHolder| {
@@ -139,6 +135,13 @@ pub fn recovery_template(
     }
 
     Ok(PlanPredecessor::Manifest(before.hash()).add_to_template(&text))
+}
+
+/// Has a template ask for this many copies of each unlock share.
+#[must_use]
+pub fn with_copies(template: &str, copies: u8) -> String {
+    let table = format!("\n[unlock]\ncopies = {copies}\n");
+    template.replacen("\n[unlock]\n", &table, 1)
 }
 
 fn planned_holders(holders: &[HolderPublicKeys]) -> Vec<PlannedHolder> {

@@ -55,8 +55,8 @@ impl LossScenario {
         {
             self.remove_spare();
         } else if asks("Reshare now")
-            || asks("reshare to more holders")
-            || asks("if that HSM is lost, reshare")
+            || asks("`dta reshare --add")
+            || asks("if that HSM is lost, run `dta reshare`")
         {
             self.reshare(2);
         } else if asks("`dta hsm reclaim`") {

@@ -1,0 +1,124 @@
+//! The approvals and the holders' answers that the operator has put into the current directory.
+//!
+//! Anybody may have written these files. One that does not count is reported, and does not hold up the others.
+
+use std::path::{Path, PathBuf};
+
+use base::error::error_chain;
+use base::{ExitKind, Result, files};
+use cli_support::instance_files::entries;
+use cli_support::operator_client::OperatorSocketArgs;
+use operator_protocol::approval::SignedApproval;
+use operator_protocol::armour::{ArmourError, MAX_ARMOUR_LEN};
+use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::change::reshare::{ReshareAnswer, ReshareAnswerError, ReshareTranscript};
+
+use crate::change::reshare::submit;
+use crate::cli::approvals;
+
+/// Files with these extensions are secret, so they are not searched for answers.
+const SECRET_EXTENSIONS: [&str; 3] = ["holder", "share", "key"];
+
+/// Approvals, each with the path of its file.
+type NamedApprovals = Vec<(String, SignedApproval)>;
+
+/// The approvals of any plan, and a line for each file that is not a valid approval.
+pub(super) fn read_approvals() -> Result<(NamedApprovals, Vec<String>)> {
+    let mut found = Vec::new();
+    let mut refused = Vec::new();
+    for file in approvals::files_at(Path::new("."))? {
+        let Some(file) = plain_name(&file) else {
+            continue;
+        };
+        match approvals::read_one(&file) {
+            Ok(approval) => found.push(approval),
+            Err(error) => refused.push(error_chain(&error)),
+        }
+    }
+    Ok((found, refused))
+}
+
+/// Submits every answer to `request`; the authority ignores a repeated one. Returns a line for each that does not count.
+pub(super) fn submit_answers(
+    socket: &OperatorSocketArgs,
+    request: &ManifestChangeRequest,
+) -> Result<Vec<String>> {
+    let mut refused = Vec::new();
+    for (file, answer) in read_answers() {
+        let name = file.display();
+        match answer {
+            Err(error) => refused.push(format!("{name}: {}", error_chain(&error))),
+            Ok(answer) if answer.session != request.session.session.session => {
+                refused.push(format!(
+                    "{name}: it answers an earlier request, or that of another D-TA"
+                ));
+            }
+            Ok(answer) => match submit::submit(socket, &answer) {
+                Ok(_) => {}
+                Err(error) if error.exit() == ExitKind::Refused => {
+                    refused.push(format!("{name}: {}", error_chain(&error)));
+                }
+                // A conflict can be a second one-time key, which means that somebody else may have the holder's key.
+                Err(error) => return Err(error.context(format!("cannot submit {name}"))),
+            },
+        }
+    }
+    Ok(refused)
+}
+
+/// The approvals and answers that belong to this completed reshare.
+pub(super) fn used_by(transcript: &ReshareTranscript) -> Vec<PathBuf> {
+    let mut used = Vec::new();
+    for (file, signed) in read_approvals().unwrap_or_default().0 {
+        if signed.approval.plan == transcript.plan {
+            used.push(file.into());
+        }
+    }
+
+    for (file, answer) in read_answers() {
+        if answer.is_ok_and(|answer| answer.session == transcript.session) {
+            used.push(file);
+        }
+    }
+    used
+}
+
+/// Every file that has an answer to a reshare, whole or damaged. Holders and mail programs choose the names.
+fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
+    let mut names = Vec::from_iter(
+        entries(Path::new("."))
+            .iter()
+            .filter_map(|file| plain_name(file)),
+    );
+    names.retain(|file| {
+        !SECRET_EXTENSIONS
+            .iter()
+            .any(|secret| file.extension().is_some_and(|it| it == *secret))
+    });
+    names.sort();
+
+    let mut answers = Vec::new();
+    for file in names {
+        let Ok(text) = files::read(&file, MAX_ARMOUR_LEN as u64) else {
+            continue;
+        };
+        match ReshareAnswer::from_armour(&text) {
+            Err(ReshareAnswerError::Armour(
+                ArmourError::NoBegin(_)
+                | ArmourError::OtherKind { .. }
+                | ArmourError::NotText(_)
+                | ArmourError::TooLong(_),
+            )) => {}
+            answer => answers.push((file, answer)),
+        }
+    }
+    answers
+}
+
+/// The name of a regular file. `None` for a hidden one, and for a name that would send control characters to the terminal.
+fn plain_name(file: &Path) -> Option<PathBuf> {
+    let name = file.file_name()?;
+    let text = name.to_string_lossy();
+    let is_plain = !text.starts_with('.') && !text.contains(char::is_control);
+    (is_plain && file.is_file()).then(|| name.into())
+}

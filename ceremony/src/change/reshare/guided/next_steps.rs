@@ -1,0 +1,271 @@
+//! What a guided reshare tells the operator: where it stands, and who has to do what next.
+
+use base::error::refused;
+use base::plural::pluralise;
+use base::{Error, Result};
+use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
+use holder::plan_approval::summary;
+use operator_protocol::approval::TooFewApprovals;
+use operator_protocol::change::reshare::HolderSetChange;
+use operator_protocol::operator::AcceptedShare;
+use operator_protocol::plan::CeremonyPlan;
+use quorum::{Manifest, SetKind};
+use serde_json::json;
+
+use super::OpenReshare;
+use super::completed::CompletedPlan;
+use super::workspace::ReshareFiles;
+use crate::change::progress_display::has_answered;
+use crate::change::reshare::attendance::has_confirmed;
+use crate::cli::plan_file::print_notices;
+use crate::terminal::screens;
+
+pub(super) fn describe_changes(plan: &CeremonyPlan, current: &Manifest) -> Vec<String> {
+    Vec::from_iter(
+        HolderSetChange::planned(plan, current)
+            .iter()
+            .map(ToString::to_string),
+    )
+}
+
+pub(super) fn print_plan(plan: &CeremonyPlan, current: &Manifest, files: &ReshareFiles) {
+    print_line(&format!("The plan is {}:", files.plan.display()));
+    screens::print(&summary(plan));
+    print_notices(&plan.notices());
+
+    print_line("");
+    for change in describe_changes(plan, current) {
+        print_wrapped("", &change);
+    }
+    if plan.domain.is_none() && current.domain.is_some() {
+        print_line("The recovery quorum stays as it is.");
+    }
+}
+
+pub(super) fn print_not_counted(lines: &[String]) {
+    for line in lines {
+        print_diagnostic("not counted: ", line);
+    }
+}
+
+/// Says what the approvers have to do. Returns the error that ends this run.
+pub(super) fn wait_for_approvers(
+    plan: &CeremonyPlan,
+    too_few: &TooFewApprovals,
+    files: &ReshareFiles,
+    command: &str,
+) -> Error {
+    let approvers = plan
+        .approval
+        .iter()
+        .flat_map(|approval| &approval.approvers);
+    let waiting = approvers.filter(|approver| !too_few.given.contains(&approver.name.to_name()));
+    let waiting = Vec::from_iter(waiting.map(|approver| approver.name.as_str()));
+    let needed = usize::from(too_few.needed).saturating_sub(too_few.given.len());
+    let shown = files.plan.display();
+
+    print_line("");
+    print_wrapped(
+        "Next: ",
+        &format!(
+            "send {shown} to {}, and to the holders for review. The approvers read the plan's fingerprint to each other. \
+             Each then chooses \"Approve a plan\" in dta-holder.html, or runs:",
+            waiting.join(", ")
+        ),
+    );
+    print_line(&format!("  dta ceremony approve {shown} --holder-key KEY"));
+
+    if is_json()
+        && let Err(error) =
+            print_json(&json!({ "waiting_for": "approvers", "names": waiting, "plan": files.plan }))
+    {
+        return error;
+    }
+    refused(format!(
+        "the reshare is waiting for {}, from {}",
+        pluralise(needed, "approval"),
+        waiting.join(", ")
+    ))
+    .remedy_is(format!(
+        "put their .approval files into this directory, and run `{command}` again"
+    ))
+}
+
+/// The holders whom an open reshare still waits for.
+struct MissingHolders<'a> {
+    consents_needed: usize,
+    /// The current holders who have not consented. Empty if enough have.
+    may_consent: Vec<&'a str>,
+    /// The new holders who have not confirmed their shares, and are not excused.
+    unconfirmed: Vec<&'a str>,
+}
+
+impl<'a> MissingHolders<'a> {
+    fn new(open: &'a OpenReshare) -> Self {
+        let progress = &open.progress;
+        let current = &open.request.chain.current().unlock;
+        let m = usize::from(current.threshold().m());
+        let consents_needed = m.saturating_sub(progress.consented.len());
+
+        let mut may_consent = Vec::new();
+        for holder in current.roster() {
+            if consents_needed > 0 && !has_answered(&progress.consented, holder) {
+                may_consent.push(holder.name.as_str());
+            }
+        }
+
+        // Waivers excuse nobody while fewer than the new M have confirmed.
+        let new_m = open
+            .request
+            .proposal
+            .proposal
+            .manifest
+            .unlock
+            .threshold()
+            .m();
+        let waivers_count = progress.confirmed.len() >= usize::from(new_m);
+
+        let mut unconfirmed = Vec::new();
+        for (kind, holder, _) in open.request.encrypted_shares() {
+            let name = holder.name.as_str();
+            let waivers = progress
+                .waivers
+                .iter()
+                .filter(|waiver| waiver.holder == name);
+            let is_excused = kind == SetKind::Unlock && waivers_count && waivers.count() >= m;
+            if !is_excused && !has_confirmed(progress, kind, name) && !unconfirmed.contains(&name) {
+                unconfirmed.push(name);
+            }
+        }
+
+        Self {
+            consents_needed,
+            may_consent,
+            unconfirmed,
+        }
+    }
+
+    fn names(&self) -> Vec<&'a str> {
+        let mut names = [self.may_consent.as_slice(), &self.unconfirmed].concat();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+}
+
+pub(super) fn print_missing_holders(open: &OpenReshare) {
+    let missing = MissingHolders::new(open);
+    print_line("\nStill needed:");
+    if missing.consents_needed > 0 {
+        let text = format!(
+            "{} of {} must consent, with their old share",
+            missing.consents_needed,
+            missing.may_consent.join(", ")
+        );
+        print_wrapped("  - ", &text);
+    }
+    if !missing.unconfirmed.is_empty() {
+        print_wrapped(
+            "  - ",
+            &format!(
+                "{} must take their new share",
+                missing.unconfirmed.join(", ")
+            ),
+        );
+    }
+}
+
+/// Says what the holders have to do. Returns the error that ends this run.
+pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command: &str) -> Error {
+    let missing = MissingHolders::new(open);
+    let until = open.request.session.session.expires;
+    let request = files.request.display();
+
+    print_missing_holders(open);
+    print_wrapped(
+        "Next: ",
+        &format!(
+            "send them {request}, and {} unless they have it. Tell them that it is for a reshare, and that they must \
+             answer by {until}. Each chooses \"Take part in a reshare\" in dta-holder.html, or runs:",
+            files.plan.display()
+        ),
+    );
+    print_line(&format!("  dta answer {request}"));
+    if missing.consents_needed > 0 {
+        print_wrapped(
+            "",
+            "Whoever consents must hear each newcomer's fingerprint from that person. Never relay a fingerprint.",
+        );
+    }
+
+    for name in &open.progress.one_time_keys {
+        if missing.unconfirmed.contains(&name.as_str()) {
+            let text = format!(
+                "{name} must answer a second time: {request} now contains their new share, so send it again."
+            );
+            print_wrapped("note: ", &text);
+        }
+    }
+
+    let report = json!({
+        "waiting_for": "holders",
+        "names": missing.names(),
+        "plan": files.plan,
+        "request_file": files.request,
+        "progress": open.progress,
+    });
+    if is_json()
+        && let Err(error) = print_json(&report)
+    {
+        return error;
+    }
+    refused("the reshare is waiting for holders' answers").remedy_is(format!(
+        "put their answer files into this directory, and run `{command}` again"
+    ))
+}
+
+/// Shows what the operator is about to commit, from the authority's proposal.
+pub(super) fn print_ready(open: &OpenReshare) {
+    let proposed = &open.request.proposal.proposal.manifest;
+    let progress = &open.progress;
+
+    print_line("\nNobody is missing.");
+    for change in HolderSetChange::between(open.request.chain.current(), proposed) {
+        print_wrapped("", &change.to_string());
+    }
+    print_wrapped("Consented: ", &names(&progress.consented));
+    let confirmed = [progress.confirmed.as_slice(), &progress.domain_confirmed].concat();
+    print_wrapped("Confirmed their new share: ", &names(&confirmed));
+
+    for holder in proposed.unlock.roster() {
+        if !has_answered(&progress.confirmed, holder) {
+            print_wrapped("Excused from confirming: ", holder.name.as_str());
+        }
+    }
+}
+
+fn names(answers: &[AcceptedShare]) -> String {
+    Vec::from_iter(answers.iter().map(|answer| answer.holder.as_str())).join(", ")
+}
+
+pub(super) fn print_already_done(completed: &CompletedPlan, command: &str) -> Result {
+    let files = &completed.files;
+    if is_json() {
+        let epoch = completed.commit.chain.current().unlock.epoch();
+        return print_json(
+            &json!({ "already_done": true, "epoch": epoch, "plan": files.plan, "out": files.out }),
+        );
+    }
+
+    print_wrapped(
+        "",
+        &format!(
+            "The reshare of {} is already done, and its records are in {}. To give the same holders new shares once \
+             more, run `{command} --yes`.",
+            files.plan.display(),
+            files.out.display()
+        ),
+    );
+    Ok(())
+}

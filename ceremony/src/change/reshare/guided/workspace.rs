@@ -1,0 +1,141 @@
+//! The files of one guided reshare, in the current directory.
+//!
+//! Their names have the epoch that the reshare begins, so successive reshares can share a directory. The plan is written
+//! first. The request is written before any commit and removed last, so it marks a reshare that is not finished.
+
+use std::path::{Path, PathBuf};
+
+use base::error::{conflict, failed};
+use base::files::{self, FileVisibility, low_level};
+use base::{Error, Result};
+use cli_support::instance_files::entries;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
+use quorum::ManifestChain;
+
+use crate::change::outputs::create_directory;
+use crate::keys::paper;
+use crate::unlock::fetch_request::read_text;
+
+pub(super) struct ReshareFiles {
+    pub(super) plan: PathBuf,
+    pub(super) request: PathBuf,
+    /// The directory for the documents, and for the shares of holders who answer at this machine.
+    pub(super) out: PathBuf,
+}
+
+impl ReshareFiles {
+    pub(super) fn for_next_epoch(chain: &ManifestChain) -> Self {
+        Self::new(chain, 1)
+    }
+
+    pub(super) fn for_current_epoch(chain: &ManifestChain) -> Self {
+        Self::new(chain, 0)
+    }
+
+    fn new(chain: &ManifestChain, epochs_ahead: u64) -> Self {
+        let manifest = chain.current();
+        let epoch = u64::from(manifest.unlock.epoch().number()) + epochs_ahead;
+
+        // A D-TA's name may have slashes and spaces, and people paste these names into commands.
+        let name = manifest
+            .authority
+            .as_str()
+            .replace(|letter: char| !letter.is_alphanumeric(), "-");
+        let stem = format!("{name}-reshare-{epoch}");
+        let stem = stem.trim_start_matches('-');
+        Self {
+            plan: format!("{stem}.toml").into(),
+            request: format!("{stem}-request.txt").into(),
+            out: stem.into(),
+        }
+    }
+
+    /// Brings the request file up to date. Returns whether it held the request of an earlier session.
+    pub(super) fn write_request(&self, request: &ManifestChangeRequest) -> Result<bool> {
+        let text = request.to_armour(ArmourKind::ReshareRequest);
+        let Some(earlier) = self.read_request()? else {
+            files::create(&self.request, text.as_bytes(), FileVisibility::Public)?;
+            return Ok(false);
+        };
+
+        if earlier.to_armour(ArmourKind::ReshareRequest) != text {
+            files::replace(&self.request, text.as_bytes(), FileVisibility::Public)?;
+        }
+        Ok(earlier.session.session.session != request.session.session.session)
+    }
+
+    pub(super) fn remove_request(&self) -> Result {
+        if self.read_request()?.is_some() {
+            low_level::remove_if_exists(&self.request)
+                .map_err(|error| file_error("remove", &self.request, &error))?;
+        }
+        Ok(())
+    }
+
+    /// `None` if there is no such file. Refuses a file that is not a request, because somebody else wrote it.
+    fn read_request(&self) -> Result<Option<ManifestChangeRequest>> {
+        if !self.request.exists() {
+            return Ok(None);
+        }
+
+        match ManifestChangeRequest::from_armour(
+            ArmourKind::ReshareRequest,
+            &read_text(&self.request)?,
+        ) {
+            Ok(request) => Ok(Some(request)),
+            Err(_) => {
+                let message = format!(
+                    "{} exists, but is not a reshare's request",
+                    self.request.display()
+                );
+                Err(conflict(message).remedy_is("rename that file, and run the same command again"))
+            }
+        }
+    }
+
+    /// Renames the plan, so that no later run or holder's tool takes it. Returns its new name, if there was a plan.
+    pub(super) fn set_plan_aside(&self) -> Result<Option<PathBuf>> {
+        if !self.plan.exists() {
+            return Ok(None);
+        }
+
+        let mut number = 1;
+        loop {
+            let aside = self.plan.with_extension(format!("cancelled-{number}"));
+            if !aside.exists() {
+                low_level::rename_to_new(&self.plan, &aside)
+                    .map_err(|error| file_error("rename", &self.plan, &error))?;
+                return Ok(Some(aside));
+            }
+            number += 1;
+        }
+    }
+
+    /// The shares that any run has written, and then the other files among `written`.
+    pub(super) fn shares_and_documents(&self, mut written: Vec<PathBuf>) -> Vec<PathBuf> {
+        let mut all = entries(&self.out);
+        all.retain(|file| paper::parse_path(file).is_some());
+        all.sort();
+
+        written.retain(|file| !all.contains(file));
+        all.extend(written);
+        all
+    }
+
+    /// Moves the approvals and answers that were used out of the next reshare's way.
+    pub(super) fn archive(&self, used: &[PathBuf]) -> Result {
+        let directory = self.out.join("received");
+        for file in used {
+            create_directory(&directory)?;
+            let target = directory.join(file.file_name().unwrap_or_default());
+            low_level::rename_to_new(file, &target)
+                .map_err(|error| file_error("move", file, &error))?;
+        }
+        Ok(())
+    }
+}
+
+fn file_error(verb: &str, file: &Path, error: &std::io::Error) -> Error {
+    failed(format!("cannot {verb} {}: {error}", file.display()))
+}
