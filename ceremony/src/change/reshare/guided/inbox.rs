@@ -12,9 +12,11 @@ use operator_protocol::approval::SignedApproval;
 use operator_protocol::armour::{ArmourError, MAX_ARMOUR_LEN};
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareAnswerError, ReshareTranscript};
+use operator_protocol::plan::CeremonyPlan;
 
 use crate::change::reshare::submit;
 use crate::cli::approvals;
+use crate::cli::current_set_plan::{self, toml_files_here};
 
 /// Files with these extensions are secret, so they are not searched for answers.
 const SECRET_EXTENSIONS: [&str; 3] = ["holder", "share", "key"];
@@ -36,6 +38,18 @@ pub(super) fn read_approvals() -> Result<(NamedApprovals, Vec<String>)> {
         }
     }
     Ok((found, refused))
+}
+
+/// Leaves out the approvals of other plans in this directory, such as that of the initial key ceremony. They are records,
+/// and not mistakes to report.
+pub(super) fn drop_other_ceremonies(approvals: &mut NamedApprovals, plan: &CeremonyPlan) {
+    for file in toml_files_here() {
+        if let Some(other) =
+            current_set_plan::read(&file).filter(|other| other.succeeds != plan.succeeds)
+        {
+            approvals.retain(|(_, signed)| signed.approval.plan != other.hash.0);
+        }
+    }
 }
 
 /// Submits every answer to `request`; the authority ignores a repeated one. Returns a line for each that does not count.

@@ -232,7 +232,7 @@ impl GuidedReshare {
             return Ok((self.parse_plan(&file)?, open));
         }
 
-        let (approvals, mut refused) = inbox::read_approvals()?;
+        let (mut approvals, mut refused) = inbox::read_approvals()?;
         let paths = Vec::from_iter(approvals.iter().map(|(path, _)| PathBuf::from(path)));
         let file = PlanFile::read_approved(&self.files.plan, &paths)?;
         let plan = self.parse_plan(&file)?;
@@ -240,6 +240,7 @@ impl GuidedReshare {
             .map_err(|error| self.with_way_out(error, &format!("correct {shown}")))?;
         next_steps::print_plan(&plan, self.chain.current(), &self.files);
 
+        inbox::drop_other_ceremonies(&mut approvals, &plan);
         let approved = match VerifiedApprovals::check(&plan, approvals) {
             Ok(approved) => approved,
             Err(too_few) => {
