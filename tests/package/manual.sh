@@ -133,7 +133,7 @@ read_as inside.sh reference/by-hand/dta.md "sed -n '/^## A trial/,/^## A real/ s
 (($(wc -l <<<"$found") <= 10)) || fault "the trial has more than 10 commands"
 read_as inside.sh reference/by-hand/login.md "sed -n '/^## Install/,/^\`\`\`\$/p' | sed '1,/^\`\`\`sh/d; \$d'"
 
-read_as tutorial.sh guide/start/tutorial.md "sed '/^## For real users/q'" >/dev/null
+read_as tutorial.sh guide/start/tutorial.md "sed '/^## Remove the trial/q'" >/dev/null
 trial=$found
 take 'grep -E "^(east|west|login)# " <<<"$trial"'
 (($(wc -l <<<"$found") <= 8)) || fault "the trial has more than 8 commands"

@@ -10,12 +10,14 @@ if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
   releases=(0.7.0 0.6.0 0.5.0 0.4.0)
   for release in "${releases[@]}"; do packaging/scripts/last-release.sh "$release"; done
-  # year.sh drives a browser.
+  # production.sh and year.sh drive a browser.
   packaging/scripts/clients.sh install
-  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql bookworm "$work/debian" >"$work/log" ||
+  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
+  chroot "$work/debian" systemctl --quiet disable nginx prometheus
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
   tests/package/tutorial.sh "$work/debian"
+  tests/package/production.sh "$work/debian"
   tests/package/year.sh "$work/debian"
   for release in "${releases[@]}"; do
     tests/package/upgrade.sh "$work/debian" "target/release-$release/dta.deb"

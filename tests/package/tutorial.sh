@@ -8,7 +8,7 @@ for name in east west login; do boot "$name"; done
 if [ $# -gt 1 ]; then "${@:2}"; exit; fi
 
 page=$work/trial.md
-sed '/^## For real users/q' "$source/docs/guide/start/tutorial.md" >"$page"
+sed '/^## Remove the trial/q' "$source/docs/guide/start/tutorial.md" >"$page"
 mapfile -t commands < <(grep -E '^(east|west|login)# ' "$page")
 ((${#commands[@]} > 0 && ${#commands[@]} <= 8))
 for line in "${commands[@]}"; do
@@ -52,9 +52,9 @@ ok "the socket units listen on IPv6 too"
 
 # The test starts the timer's job itself, so as not to wait for it.
 on east "systemctl --quiet is-active dta-catch-up@east.timer
-  $mount_backups; chown dta-copy /mnt/backups
-  $(sed -n 's/^# printf/printf/p' "$source/docs/guide/operations/backup.md")
-  dta backup; install -d -m 500 -o dta-authority /tmp/read-only
+  $mount_backups
+  $(sed -n '/--copy-to/ s/^# //p' "$source/docs/guide/operations/backup.md")
+  install -d -m 500 -o dta-authority /tmp/read-only
   unshare --mount sh -ec 'mount --bind -r /tmp/read-only /var/backups/dta/east; dta customer suspend login-example'" >"$work/change.log" 2>&1
 grep -q "the last change is not backed up" "$work/change.log"
 on east systemctl start dta-catch-up@east.service
@@ -69,8 +69,8 @@ name=west
 keyid=$(on west dta customer show login-example --json | jq -er '.signing_keys[0].keyid')
 ending=$(sed -n "/^# [a-z]/ { s/^# //; s/east/west/g; s/acme/login-example/; s/KEYID/$keyid/; p }" "$source/docs/reference/dta/ending.md")
 while read -r -u 4 line; do
-  typed west "$line" "to retire k1" login-example >>"$work/ending.log"
+  typed west "$line" "to retire k1" login-example "west*" west >>"$work/ending.log"
 done 4<<<"$ending"
-left=$(on west "find /etc /var/lib/dta* /var/backups -name '*west*'; systemctl list-units --plain --no-legend --state active 'dta*'")
+left=$(on west "find /etc /var/lib/dta* /var/backups -name dta-removed -prune -o -name '*west*' -print; systemctl list-units --plain --no-legend --state active 'dta*'")
 [ -z "$left" ]
 ok "the manual's commands end a customer, and then the D-TA"

@@ -5,7 +5,7 @@
 # shellcheck source=tests/package/machines.sh
 . "$(dirname "$0")/machines.sh"
 log=$work/year.log
-mkdir "$work"/{ca,people,phone}
+mkdir "$work"/{people,phone}
 
 # follow MACHINE LINE [PROMPT ANSWER]...: types a command of the manual, with this machine's name in the place of east's.
 follow() {
@@ -25,9 +25,6 @@ done_in() {
   ok "$2: $count commands"
 }
 
-visit() {
-  CHROMIUM=$(command -v chromium) LOGIN_ADDRESS=${address[login]} node "$source/login/page/tests/year.js" "$work/profiles/$1" "$2" >"$work/browser.log" 2>&1
-}
 visitors=0
 all_is_well() {
   name=login
@@ -50,23 +47,6 @@ all_is_well() {
   done
 }
 
-# certify NAME DAYS: a chain for that machine, from the site's issuing CA. It comes as people paste it together.
-certify() (
-  cd "$work/ca"
-  umask 077
-  sign() { # NAME ISSUER DAYS EXTENSION
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.pem" -days "$3" \
-      ${2:+-CA "$2.pem" -CAkey "$2.key"} ${4:+-addext "$4" -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth} 2>/dev/null
-  }
-  [ -e ca.pem ] || { sign ca '' 3000; sign issuing ca 2000; }
-  local names=DNS:$1.example
-  [ "$1" != login ] || names+=,DNS:console.example
-  sign "$1" issuing "$2" "subjectAltName=$names"
-  printf '%s%s' "$(<issuing.pem)" "$(<"$1.pem")" >"$work/$1/root/fullchain.pem"
-  cp "$1.key" "$work/$1/root/privkey.pem"
-  cp ca.pem "$work/$1/root"
-)
-
 # deliver_machine NAME: what is not on the machine's disk outlives it: the HSM, the copies of the backups, and the people.
 deliver_machine() {
   mkdir -p "$work/$1".{hsm,copies}
@@ -75,8 +55,6 @@ deliver_machine() {
   # SoftHSM2 stands for a vendor's library, which only the members of its Unix group can use.
   [ "$1" = login ] || on "$1" "echo directories.tokendir = /var/lib/dta-hsm/$1 >/etc/softhsm/softhsm2.conf"
 }
-TLS=("certificate file" fullchain.pem "certificate file (*)" fullchain.pem "key file" privkey.pem)
-PIN=("PIN of the token" 86420975 "Type it again" 86420975)
 
 # Three holders, of whom two unlock; two recovery holders; two approvers.
 found_for_real() {
@@ -85,7 +63,8 @@ found_for_real() {
   on "$1" "softhsm2-util --init-token --free --label vault --pin 86420975 --so-pin 13579086; chown -R dta-hsm: /var/lib/dta-hsm/$1
     umask 077; echo 'a horse that counts to seven' >passphrase
     for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >"$work/people.log" 2>&1
-  mapfile -t found < <(lines guide/start/tutorial.md "For real users" | grep ^east)
+  mapfile -t found < <(lines guide/start/production.md "Initialise each" | grep ^east)
+  found[0]+=" --ca-file ca.pem"
   exits 1 typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log"
   grep -q usermod "$work/group.log"
   on "$1" usermod -aG softhsm dta-hsm
@@ -106,7 +85,8 @@ found_for_real west
 deliver_machine login
 follow login "$(lines guide/start/tutorial.md "^3")"
 for dta in east west; do follow "$dta" "$(lines guide/start/tutorial.md "^4" | head -n 1)"; done
-follow login "$(lines guide/start/tutorial.md "For real users" | grep ^login)" "first administrator" kim "${TLS[@]}"
+start=$(lines guide/start/production.md "Start the login" | grep 'login start')
+follow login "${start/--behind-proxy --listen 127.0.0.1:8080/--ca-file ca.pem}" "first administrator" kim "${TLS[@]}"
 visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log")"
 mv "$work/login/root/login.recovery-key" "$work/people"
 on login "cp login.request /phone"
