@@ -2,7 +2,8 @@
 
 use audit::entry_trust::JournalPrescan;
 use audit::{
-    AuditEvent, LogEntry, LoggedPerson, LoggedPowers, LoggedQuorum, PowerTracker, Timestamp,
+    AuditEvent, EventName, LogEntry, LoggedPerson, LoggedPowers, LoggedQuorum, PowerTracker,
+    Timestamp,
 };
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -59,16 +60,22 @@ static POWERS: [Power; 4] = [
 pub(super) struct PowerHistory {
     entries: Vec<(u64, Timestamp, AuditEvent)>,
     starts: JournalPrescan,
+    /// The times of the first and the last entry of any kind.
+    span: Option<(Timestamp, Timestamp)>,
 }
 
 impl PowerHistory {
     /// Takes the next entry of the log.
     pub(super) fn apply(&mut self, entry: &LogEntry<'_>) {
         self.starts.apply(entry.index, entry.bytes);
-        if entry.is_one_of(&PowerTracker::EVENTS)
+        let time = entry.wall_time();
+        self.span = Some((self.span.map_or(time, |(first, _)| first), time));
+
+        let changes_hsms = entry.is_one_of(&[EventName::HsmAdded, EventName::HsmRemoved]);
+        if (changes_hsms || entry.is_one_of(&PowerTracker::EVENTS))
             && let Ok(event) = entry.event()
         {
-            self.entries.push((entry.index, entry.wall_time(), event));
+            self.entries.push((entry.index, time, event));
         }
     }
 
@@ -77,6 +84,7 @@ impl PowerHistory {
         let trust = self.starts.trust_map(u64::MAX);
         let mut tracker = PowerTracker::default();
         let mut rows = POWERS.each_ref().map(PowerRow::new);
+        let mut own_pins = HsmsWithOwnPin::default();
 
         for (index, time, event) in &self.entries {
             // Anybody who can write to the disk can forge an unsigned entry.
@@ -85,6 +93,7 @@ impl PowerHistory {
             }
 
             tracker.record_event(event);
+            own_pins.record_event(event);
             for row in &mut rows {
                 let change = row.update(tracker.current(), event);
                 if let Some(change) = change
@@ -95,13 +104,85 @@ impl PowerHistory {
             }
         }
 
-        PowerTable(rows)
+        let [_, recovery, admin, _] = &mut rows;
+        recovery.caveat = recovery.has_former_shares.then(|| {
+            "An earlier recovery quorum can still decrypt the backups that were made in its time.".to_owned()
+        });
+        if admin.current().is_some_and(|set| !set.people.is_empty()) {
+            admin.caveat = own_pins.describe();
+        }
+
+        let span = self.span.filter(|(first, _)| !period.ends_before(*first));
+        PowerTable {
+            rows,
+            has_entries: span.is_some(),
+            log_end: span
+                .map(|(_, last)| last)
+                .filter(|last| !period.ends_before(*last)),
+        }
+    }
+}
+
+/// A new HSM keeps the SO PIN that somebody gave it, until the admin set takes that PIN over.
+#[derive(Debug, Default)]
+struct HsmsWithOwnPin {
+    /// The HSM of the recovery that began this log. The entry does not have its serial number.
+    recovered: bool,
+    /// The serial numbers of the HSMs that were added.
+    added: Vec<String>,
+    /// Every HSM that was added, even if it is no longer in `added`.
+    ever_added: Vec<String>,
+}
+
+impl HsmsWithOwnPin {
+    fn record_event(&mut self, event: &AuditEvent) {
+        match event {
+            AuditEvent::CeremonyRecover { .. } => self.recovered = true,
+            AuditEvent::HsmAdded(change) => {
+                self.added.push(change.hsm.clone());
+                self.ever_added.push(change.hsm.clone());
+            }
+            AuditEvent::HsmRemoved(change) => self.forget(&change.hsm),
+            AuditEvent::AdminRenewed { hsms, .. } => {
+                for serial in hsms {
+                    self.forget(serial);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn forget(&mut self, serial: &str) {
+        self.added.retain(|other| other != serial);
+        // The only HSM that was not added is the one with which the log began.
+        if !self.ever_added.iter().any(|other| other == serial) {
+            self.recovered = false;
+        }
+    }
+
+    fn describe(&self) -> Option<String> {
+        let mut hsms = Vec::from_iter(self.added.iter().map(|serial| format!("HSM {serial}")));
+        if self.recovered {
+            hsms.insert(0, "the HSM of the recovery".to_owned());
+        }
+        (!hsms.is_empty()).then(|| {
+            format!(
+                "They have not taken over the PIN of {}. Whoever set that PIN still has this power.",
+                hsms.join(" or ")
+            )
+        })
     }
 }
 
 /// A row for each power.
 #[derive(Debug)]
-pub(super) struct PowerTable([PowerRow; 4]);
+pub(super) struct PowerTable {
+    rows: [PowerRow; 4],
+    /// Whether the supplied log begins before the period's end.
+    has_entries: bool,
+    /// The time of the last entry, if the period ends later. The people may have changed since.
+    log_end: Option<Timestamp>,
+}
 
 #[derive(Debug)]
 struct PowerRow {
@@ -112,6 +193,10 @@ struct PowerRow {
     is_current: bool,
     /// The changes in the period, each with the index and time of its entry.
     changes: Vec<(u64, Timestamp, PowerChange)>,
+    /// Whether the supplied entries show that other shares were in force earlier.
+    has_former_shares: bool,
+    /// Who else has this power.
+    caveat: Option<String>,
 }
 
 #[derive(Debug)]
@@ -145,6 +230,8 @@ impl PowerRow {
             last: None,
             is_current: false,
             changes: Vec::new(),
+            has_former_shares: false,
+            caveat: None,
         }
     }
 
@@ -169,6 +256,7 @@ impl PowerRow {
             };
         };
 
+        self.has_former_shares |= before.set.is_some() && before.set != now.set;
         let difference = QuorumDifference::between(&before, now);
         let is_news = !was_current || difference != QuorumDifference::default();
         is_news.then_some(PowerChange::Changed(difference))
@@ -276,7 +364,7 @@ impl PowerTable {
     /// The `powers` member of `--json`.
     pub(super) fn to_json(&self) -> Value {
         let mut table = json!({});
-        for row in &self.0 {
+        for row in &self.rows {
             let changes = row.changes.iter();
             let changes = changes.map(|(index, time, change)| change.to_json(*index, *time));
             let mut fields = json!({
@@ -287,6 +375,12 @@ impl PowerTable {
                 fields["m"] = json!(quorum.m);
                 fields["n"] = json!(quorum.people.len());
                 fields["people"] = json!(names(quorum));
+                if let Some(end) = self.log_end {
+                    fields["as_of"] = json!(end);
+                }
+                if let Some(caveat) = &row.caveat {
+                    fields["caveat"] = json!(caveat);
+                }
             }
             table[row.power.id] = fields;
         }
@@ -295,18 +389,26 @@ impl PowerTable {
 
     /// The table as the page shows it.
     pub(super) fn to_html(&self) -> Markup {
+        if !self.has_entries {
+            return html! { p.lack { "Unknown: the supplied log has no entry from this period or before it." } };
+        }
+
+        let who = match self.log_end {
+            Some(end) => format!("who, at the log's end ({})", format_time(end)),
+            None => "who, at the end of the period".to_owned(),
+        };
         html! {
             table {
                 thead {
                     tr {
-                        @for name in ["power", "needed", "who, at the end of the period", "changes in the period"] {
+                        @for name in ["power", "needed", who.as_str(), "changes in the period"] {
                             th scope="col" { (name) }
                         }
                     }
                 }
-                tbody { @for row in &self.0 { (row.to_html()) } }
+                tbody { @for row in &self.rows { (row.to_html()) } }
             }
-            @if self.0.iter().any(|row| !row.is_current) {
+            @if self.rows.iter().any(|row| !row.is_current) {
                 p.lack {
                     "Releases before 0.9.0 logged only the holders' names. An upgraded D-TA records its holders, "
                     "recovery quorum and admin set at its next unlock, and its approvers at its next reshare. "
@@ -340,6 +442,7 @@ impl PowerRow {
                             td {
                                 (UntrustedText(&names(quorum).join(", ")))
                                 @if lacks_keys { small { "The log does not record their keys." } }
+                                @if let Some(caveat) = &self.caveat { p.lack { (UntrustedText(caveat)) } }
                             }
                         }
                     }

@@ -52,7 +52,7 @@ fn initial_ceremony() -> (u64, Value) {
 }
 
 fn changes(table: &PowerTable, row: usize) -> Vec<String> {
-    let changes = table.0[row].changes.iter();
+    let changes = table.rows[row].changes.iter();
     changes.map(|(_, _, change)| change.describe()).collect()
 }
 
@@ -127,7 +127,7 @@ fn a_change_by_an_older_release_never_leaves_the_former_people_in_the_table() {
 
     assert_eq!(changes(&table, 0), ["left: ben; joined: dave"]);
     for row in 1..4 {
-        assert_eq!(table.0[row].current(), None);
+        assert_eq!(table.rows[row].current(), None);
         assert_eq!(
             changes(&table, row),
             ["may have changed; the entry does not record how"]
@@ -178,4 +178,68 @@ fn an_unsigned_entry_gives_nobody_a_power() {
     ]);
 
     assert_eq!(table.to_json()["admin"]["people"], json!(["dora", "emil"]));
+}
+
+#[test]
+fn the_table_claims_nothing_about_a_time_that_the_log_does_not_reach() {
+    let stale = table_of(&[initial_ceremony()]);
+    let page = stale.to_html().into_string();
+    assert!(page.contains("end (2026-11-01 00:00:00)"), "{page}");
+    assert!(!page.contains("at the end of the period"), "{page}");
+    assert!(!stale.to_json()["holders"]["as_of"].is_null());
+
+    let (_, founded) = initial_ceremony();
+    let page = table_of(&[(25, founded)]).to_html().into_string();
+    assert!(
+        page.contains("no entry from this period or before it"),
+        "{page}"
+    );
+    assert!(!page.contains("The manifest names them"), "{page}");
+}
+
+#[test]
+fn an_admin_set_does_not_hold_a_new_hsms_pin_until_it_has_taken_it_over() {
+    let admin = json!({ "admin": quorum(1, &["dora", "emil"]) });
+    let with = |name: &str, more: Value| {
+        let mut fields = entry(name, 1, admin.clone());
+        for (key, value) in more.as_object().unwrap() {
+            fields[key] = value.clone();
+        }
+        (11, fields)
+    };
+    let recovery = json!({ "domain": [], "before": "", "transcript": "7a".repeat(32) });
+    let events = [
+        with("ceremony-recover", recovery),
+        with(
+            "hsm-added",
+            json!({ "hsm": "b2", "key": "k", "node": "n", "signed": [] }),
+        ),
+        with("admin-renewed", json!({ "hsms": ["b2"] })),
+        with("admin-renewed", json!({ "hsms": ["a1"] })),
+    ];
+
+    for (count, hsms) in [
+        (1, "the HSM of the recovery"),
+        (2, "the HSM of the recovery or HSM b2"),
+        (3, "the HSM of the recovery"),
+    ] {
+        let page = table_of(&events[..count]).to_html().into_string();
+        assert!(
+            page.contains(&format!("not taken over the PIN of {hsms}.")),
+            "{page}"
+        );
+    }
+    assert!(table_of(&events).to_json()["admin"]["caveat"].is_null());
+}
+
+#[test]
+fn a_replaced_recovery_quorum_keeps_its_power_over_earlier_backups() {
+    let caveat_after = |epoch: u8| {
+        let powers = json!({ "recovery": quorum(epoch, &["quentin", "<b>zach"]) });
+        let table = table_of(&[initial_ceremony(), (5, entry("reshared", 2, powers))]);
+        table.to_json()["recovery"]["caveat"].to_string()
+    };
+
+    assert_eq!(caveat_after(1), "null");
+    assert!(caveat_after(2).contains("can still decrypt the backups"));
 }
