@@ -71,7 +71,7 @@ pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are
 
 /// The next step after a ceremony that made a recovery quorum.
 pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum decrypt its first backup in a drill (`dta ceremony drill --domain --backup FILE`). \
-    Only a drill proves to its holders that their shares match the escrow key.";
+    Only a drill proves to its holders that their shares work.";
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder
 /// gets its backup when the command ends.

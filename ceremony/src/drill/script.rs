@@ -53,7 +53,7 @@ fn roles(kind: SetKind, set: &HolderSet) -> ScriptSection {
     );
     let head = match kind {
         SetKind::Unlock => "holder",
-        kind => kind.as_str(),
+        kind => kind.adjective(),
     };
     common_sections::roles(attendance, current_holders(head, set))
 }

@@ -52,7 +52,7 @@ fn roles(plan: &CeremonyPlan) -> ScriptSection {
         }
         let head = match kind {
             SetKind::Unlock => "holder",
-            kind => kind.as_str(),
+            kind => kind.adjective(),
         };
         around.extend(planned_holders(head, set));
     }

@@ -12,6 +12,8 @@ use operator_protocol::plan::{CeremonyPlan, HolderSetPlan};
 use operator_protocol::steps::CeremonyStep;
 use quorum::{SetKind, ShareIndex, Threshold};
 
+use crate::script::fingerprint_in_step;
+
 /// The names of the step that a holder comes to the keyboard for, by set.
 pub(super) const SHARE: [&str; 3] = ["share", "admin-share", "domain-share"];
 /// The name of the step that the recovery holders come to the keyboard for.
@@ -76,7 +78,8 @@ pub(crate) fn plan(plan: &CeremonyPlan) -> CeremonyStep {
     };
     let holders = Vec::from_iter(plan.sets().map(holders)).join(", ");
     CeremonyStep::new("plan", line).displayed_as(format!(
-        "checked the plan for {authority} ({holders}); its sha256 is {hash}"
+        "checked the plan for {authority} ({holders}); its fingerprint is:{}",
+        fingerprint_in_step(hash.as_bytes())
     ))
 }
 

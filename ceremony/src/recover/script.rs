@@ -48,7 +48,7 @@ fn roles(plan: &CeremonyPlan, domain: &HolderSet) -> ScriptSection {
         new.n()
     );
 
-    let mut around = current_holders("domain", domain);
+    let mut around = current_holders("recovery", domain);
     around.extend(planned_holders("holder", &plan.unlock));
     around.extend(approvers(plan.approval.as_ref()));
     common_sections::roles(attendance, around)

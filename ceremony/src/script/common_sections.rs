@@ -44,8 +44,8 @@ pub(crate) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<ScriptEntry> {
     (1..)
         .zip(approvers)
         .map(|(number, approver): (u8, _)| ScriptEntry::Person {
-            head: format!("appr. {number}"),
-            name: format!("{} (approver, need not attend)", approver.name),
+            head: format!("approver {number}"),
+            name: format!("{} (need not attend)", approver.name),
             fingerprint: ClaimedKeyOwner::from(approver).fingerprint(),
         })
         .collect()

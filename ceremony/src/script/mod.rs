@@ -15,6 +15,11 @@ use self::render::ScriptSection;
 /// The label of the fingerprint on the first page, when there is a plan.
 pub(crate) const PLAN: &str = "plan fingerprint";
 
+/// The plan's fingerprint for the end of a step, in the same lines as on a script's first page.
+pub(crate) fn fingerprint_in_step(hash: &[u8; 32]) -> String {
+    format!("\n{}", fingerprint::lines_from_hash(hash).join("\n"))
+}
+
 /// A script, which can be printed as text or HTML.
 #[derive(Clone, Debug)]
 pub struct CeremonyScript {

@@ -7,6 +7,9 @@ use base::html::escape_lines;
 use super::CeremonyScript;
 
 const COLUMNS: usize = 78;
+/// The width of the longest label, "recovery 16".
+const HEAD_COLUMNS: usize = 11;
+const TEXT_INDENT: usize = HEAD_COLUMNS + 2;
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
 #[derive(Clone, Debug)]
@@ -126,14 +129,18 @@ const STYLE: &str = include_str!("script.css");
 impl ScriptEntry {
     fn to_text(&self) -> String {
         let boxed = |head: &str, mark: &str, text: &str| {
-            let mut lines = wrapped(&format!("{mark}{text}"), COLUMNS - 26);
+            let text = format!("{mark}{text}");
+            let mut lines = Vec::from_iter(
+                text.split('\n')
+                    .flat_map(|line| wrapped(line, COLUMNS - 26)),
+            );
             let first = lines.remove(0);
             let mut out = format!(
-                "{head:>8}  {first:<width$} [______]\n",
+                "{head:>HEAD_COLUMNS$}  {first:<width$} [______]\n",
                 width = COLUMNS - 24
             );
             for line in lines {
-                writeln!(out, "{:10}{line}", "").expect(INTO_A_STRING);
+                writeln!(out, "{:TEXT_INDENT$}{line}", "").expect(INTO_A_STRING);
             }
             out.push('\n');
             out
@@ -149,7 +156,7 @@ impl ScriptEntry {
                 fingerprint,
             } => {
                 let entry = boxed(head, "", &format!("{name}, fingerprint:"));
-                format!("{}\n{:10}{fingerprint}\n\n", entry.trim_end(), "")
+                format!("{}\n{:TEXT_INDENT$}{fingerprint}\n\n", entry.trim_end(), "")
             }
             Self::Warning(text) => {
                 wrapped(&format!("Warning. {text}"), COLUMNS).join("\n") + "\n\n"

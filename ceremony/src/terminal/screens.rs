@@ -202,13 +202,22 @@ pub fn print_step(step: &StepRecord, total: u32) {
     if terminal_io::is_rehearsal() {
         return print_rehearsed_step(step, total);
     }
-    step_log::print_step(&format!("[{:>2}/{total}] ", step.number), &step.detail);
+    let head = format!("[{:>2}/{total}] ", step.number);
+    print_step_lines(head, step, step_log::print_step);
 }
 
 /// As [`print_step`], for a rehearsal.
 pub fn print_rehearsed_step(step: &StepRecord, total: u32) {
     let head = format!("REHEARSAL [{:>2}/{total}] ", step.number);
-    print_wrapped(&head, &step.detail);
+    print_step_lines(head, step, print_wrapped);
+}
+
+/// Keeps a step's own line breaks, such as those in a fingerprint.
+fn print_step_lines(mut head: String, step: &StepRecord, print: fn(&str, &str)) {
+    for line in step.detail.lines() {
+        print(&head, line);
+        head = " ".repeat(head.len());
+    }
 }
 
 /// Marks the point in a rehearsal where a holder would be asked for their key.

@@ -208,7 +208,8 @@ impl fmt::Display for ForeignRecipientWarning {
             f,
             "Your {} share of epoch {} was encrypted to a key that is NOT YOURS, so somebody else may have read \
              it. If you did not know this, call the other holders before you answer.",
-            self.kind, self.epoch
+            self.kind.adjective(),
+            self.epoch
         )
     }
 }

@@ -5,6 +5,8 @@ use cli_support::fingerprint::BLANK;
 use operator_protocol::plan::HsmChangePlan;
 use operator_protocol::steps::CeremonyStep;
 
+use crate::script::fingerprint_in_step;
+
 pub(super) use operator_protocol::change::hsms::steps::signature;
 
 /// All steps for this many holders, in order, with blanks for values known only during the ceremony.
@@ -19,8 +21,9 @@ pub(super) fn opened(plan: &HsmChangePlan) -> CeremonyStep {
     let serial = &plan.token.serial;
     let label = &plan.token.label;
     let line = format!(
-        "ready to {} HSM {serial} (token {label}); the plan's sha256 is {}",
-        plan.change, plan.hash
+        "ready to {} HSM {serial} (token {label}); the plan's fingerprint is:{}",
+        plan.change,
+        fingerprint_in_step(plan.hash.as_bytes())
     );
     CeremonyStep::new("plan", line)
 }

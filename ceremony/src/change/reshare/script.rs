@@ -54,7 +54,7 @@ fn roles(plan: &CeremonyPlan, in_force: &Manifest) -> ScriptSection {
     for (kind, set) in plan.sets() {
         let head = match kind {
             SetKind::Unlock => "new",
-            kind => kind.as_str(),
+            kind => kind.adjective(),
         };
         around.extend(planned_holders(head, set));
     }

@@ -11,6 +11,7 @@ use operator_protocol::steps::CeremonyStep;
 use quorum::{Manifest, Name, SetKind, ShareIndex};
 
 use super::attendance::set_prefix;
+use crate::script::fingerprint_in_step;
 
 pub(super) use operator_protocol::change::reshare::steps::consent;
 
@@ -43,9 +44,9 @@ pub(super) fn proposal(
     set_id: impl Display,
     epoch: impl Display,
 ) -> CeremonyStep {
-    let hash = plan.hash;
+    let words = fingerprint_in_step(plan.hash.as_bytes());
     let line = format!(
-        "the authority has prepared the new shares (set {set_id}, epoch {epoch}) for plan {hash}"
+        "the authority has prepared the new shares (set {set_id}, epoch {epoch}) for the plan with this fingerprint:{words}"
     );
     CeremonyStep::new("proposal", line)
 }

@@ -149,7 +149,8 @@ pub(super) fn print_result(
     }
 
     print_backup_reminder(
-        "earlier backups can be decrypted only with the old shares together with an earlier backup of the HSM.",
+        "earlier backups can be decrypted only with the old shares and an earlier backup of the HSM, or by the \
+         recovery quorum of their time, if there was one.",
     );
     print_wrapped(
         "Next: ",

@@ -61,14 +61,15 @@ fn shown(script: &CeremonyScript) -> Vec<String> {
     screens.collect()
 }
 
-/// Asserts that a script's first page has this hash in words, and no hash or key in hex.
+/// Asserts that a script's first page has this hash in words, and that no page has it or a key in hex.
 fn assert_has_fingerprint(text: &str, hash: &[u8; 32]) {
-    let (text, _) = text.split_once('\u{c}').unwrap();
+    let (first_page, _) = text.split_once('\u{c}').unwrap();
     for line in cli_support::fingerprint::lines_from_hash(hash) {
-        assert!(text.contains(&line), "{text}");
+        assert!(first_page.contains(&line), "{text}");
     }
-    assert!(!text.contains(&hex::encode(hash)), "{text}");
-    assert!(!text.contains("signing key"), "{text}");
+    // A whole hash would not fit on one line.
+    assert!(!text.contains(&hex::encode(&hash[..16])), "{text}");
+    assert!(!first_page.contains("signing key"), "{text}");
 }
 
 #[test]
@@ -109,6 +110,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
         "any 2 of them together recover it",
         "emil comes to the keyboard alone",
         "generated a new key for the recovery quorum, and split it so that 2 of 3",
+        "recovery 3 hans, fingerprint:",
         "hans has taken recovery share 3",
         "command: dta ceremony admin status --instance NAME - it says: in sync",
         "every note and file containing the HSM's old SO PIN is destroyed",
