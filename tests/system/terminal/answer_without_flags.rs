@@ -202,8 +202,13 @@ fn the_request_alone_never_chooses_the_plan_that_a_holder_reviewed() {
     };
     let question = "The plan that you reviewed (a number or a path) [1]:";
 
-    // Only the copy that came with the request is at hand.
-    begin().expect(question).kill();
+    // Only the copy that came with the request is at hand, and the plan of a past ceremony.
+    dta.sh("sed /^succeeds/d reshare.toml >laptop/mail/first.toml")
+        .ok();
+    begin()
+        .expect("1  mail/reshare.toml")
+        .expect(question)
+        .kill();
 
     // The holder has reviewed another version, which is offered first.
     dta.sh("sed 's/home-new-2/home-new-3/' reshare.toml >laptop/stick/reviewed.toml")
@@ -219,7 +224,18 @@ fn the_request_alone_never_chooses_the_plan_that_a_holder_reviewed() {
     dta.sh("cp reshare.toml laptop/stick").ok();
     begin().expect(question).kill();
 
-    dta.sh("rm laptop/stick/reviewed.toml").ok();
+    // The operator has sent a second folder, with the plan beside a link to the key file or beside a copy of it.
+    for forge in ["ln -s", "cp"] {
+        dta.sh(&format!(
+            "cd laptop; rm -f stick/*.toml; mkdir extra; cp mail/reshare.toml extra
+            {forge} $PWD/stick/*.holder extra"
+        ))
+        .ok();
+        begin().expect(question).kill();
+        dta.sh("rm -r laptop/extra").ok();
+    }
+
+    dta.sh("cp reshare.toml laptop/stick").ok();
     let mut terminal = begin();
     terminal.expect("Plan, beside your key file: ./stick/reshare.toml");
     terminal.confirm_fingerprints(&dta);

@@ -37,16 +37,21 @@ pub(super) fn find_or_ask(
     request: &ManifestChangeRequest,
 ) -> Result<PathBuf> {
     let files = found.with_extension("toml");
-    let plans = Vec::from_iter(files.filter_map(|file| read_plan(file).ok()));
+    let mut plans = Vec::from_iter(files.filter_map(|file| read_plan(file).ok()));
 
-    if let Some((file, reason)) = identify(args, &plans, key, request) {
+    if let Some((file, reason)) = identify(args, found, &plans, key, request) {
         terminal_io::print_stderr(&format!("Plan, {reason}: {}\n", file.display()));
         return Ok(file.to_owned());
     }
 
     // The request's text has no say in the order, or Enter would always choose the operator's version.
-    let mut offered = Vec::from_iter(plans.iter().map(|plan| plan.file.path));
-    offered.sort_by_key(|file| may_have_come_with_request(args, file));
+    // Within each place, the plans of past ceremonies come last.
+    let current = Some(request.chain.current().hash());
+    plans.sort_by_key(|plan| {
+        let has_come_along = may_have_come_with_request(args, plan.file.path);
+        (has_come_along, plan.succeeds != current)
+    });
+    let offered = Vec::from_iter(plans.iter().map(|plan| plan.file.path));
     eprint_wrapped(
         "Choose a plan only if you have read it. The operator may have sent another version with the request.",
     )?;
@@ -63,6 +68,7 @@ pub(super) fn find_or_ask(
 /// The copy that the holder is known to have reviewed, and how that is known.
 fn identify<'a>(
     args: &AnswerArgs,
+    found: &FileSearchResults,
     plans: &[FoundPlan<'a>],
     key: &HolderSecrets,
     request: &ManifestChangeRequest,
@@ -81,10 +87,22 @@ fn identify<'a>(
         return Some((*copies.first()?, "which you approved"));
     }
 
-    let key_folder = folder_of(args.key_file())?;
+    let key_folder = only_folder_of_key(args.key_file(), found)?;
     copies.retain(|file| folder_of(file).as_ref() == Some(&key_folder));
     copies.retain(|file| !may_have_come_with_request(args, file));
     Some((*copies.first()?, "beside your key file"))
+}
+
+/// Where the holder keeps the key file, unless that is in doubt. The operator can send a folder with a plan and a link to
+/// the key file, or a copy of it from an earlier ceremony.
+fn only_folder_of_key(key_file: &Path, found: &FileSearchResults) -> Option<PathBuf> {
+    let real = key_file.canonicalize().ok()?;
+    let mut namesakes = found
+        .with_extension("holder")
+        .filter(|file| file.file_name() == key_file.file_name());
+    namesakes
+        .all(|file| file.canonicalize().is_ok_and(|it| it == real))
+        .then(|| folder_of(&real))?
 }
 
 /// Whether the request has a valid approval of its plan by this key.
