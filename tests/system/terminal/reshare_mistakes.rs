@@ -63,8 +63,8 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
 /// Types a PIN, then types ahead while the PIN is processed, which is slow by design.
 fn type_ahead(terminal: &mut Pty, written: &str) {
     terminal.answer("PIN:", PIN);
-    terminal.answer("Type it again:", PIN);
-    terminal.expect("\n").type_line(WRONG_PASSPHRASE);
+    // Both lines go in one write. A later one might arrive after the program has ended and has turned echo on again.
+    terminal.answer("Type it again:", &format!("{PIN}\r{WRONG_PASSPHRASE}"));
     terminal.expect_unechoed(written);
 }
 
