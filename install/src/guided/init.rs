@@ -106,6 +106,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         init.apply_flags(true)?;
     } else {
         ensure_never_started(&instance)?;
+        init.ensure_no_foreign_records()?;
         if !args.verbose {
             let name = &instance.name;
             steps::begin_step_log(&format!("{name}-init.log"), &format!("dta init {name}"));
@@ -315,16 +316,28 @@ impl<'a> GuidedInit<'a> {
         }
     }
 
-    fn run_ceremony(&self, approvals: &[PathBuf]) -> Result {
-        let marker = self.instance.etc(INIT_MARKER);
-        if let Some(file) = self.leftovers().first().filter(|_| !marker.exists()) {
-            return Err(
-                conflict(format!("{} already exists", file.display())).remedy_is(
-                    "check who created it. Then move it elsewhere, or pass a different --out",
-                ),
-            );
-        }
+    /// Refuses the files of a ceremony that no earlier run of this command has begun.
+    fn ensure_no_foreign_records(&self) -> Result {
+        let has_begun = self.instance.etc(INIT_MARKER).exists();
+        let Some(file) = self.leftovers().into_iter().find(|_| !has_begun) else {
+            return Ok(());
+        };
 
+        let remedy = match file.starts_with(&self.out) {
+            true => format!(
+                "check who created it. Then move the folder {} elsewhere, or pass a different --out",
+                self.out.display()
+            ),
+            false => "check who created it, and then move it elsewhere".to_owned(),
+        };
+        Err(conflict(format!("{} already exists", file.display())).remedy_is(remedy))
+    }
+
+    fn run_ceremony(&self, approvals: &[PathBuf]) -> Result {
+        // The questions may have been open for long.
+        self.ensure_no_foreign_records()?;
+
+        let marker = self.instance.etc(INIT_MARKER);
         let lock = File::create(&marker).map_err(create_error(&marker))?;
         if lock.try_lock().is_err() {
             return Err(

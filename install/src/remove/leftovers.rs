@@ -29,18 +29,16 @@ pub(crate) enum SetupCommand {
 /// Refuses, and lists all leftovers at once.
 pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result {
     ensure_no_removal_under_way(instance)?;
-    let (kind, roles) = match command {
-        SetupCommand::GuidedDta | SetupCommand::PlainDta => {
-            (InstanceKind::Dta, &["hsm", "authority", "proxy"][..])
-        }
-        SetupCommand::LoginRequest | SetupCommand::Login => {
-            (InstanceKind::Login, &["verifier", "portal"][..])
-        }
-    };
+    // An instance of the other kind may have this name. Its files are in use, so never advise removing them.
+    let roles = ["hsm", "authority", "proxy", "verifier", "portal"];
     if roles.iter().any(|role| instance.has_role(role)) || instance.etc(RESTORE_MARKER).exists() {
         return Ok(());
     }
 
+    let kind = match command {
+        SetupCommand::GuidedDta | SetupCommand::PlainDta => InstanceKind::Dta,
+        SetupCommand::LoginRequest | SetupCommand::Login => InstanceKind::Login,
+    };
     let mut found = vec![instance.default_state_dir(kind)];
     // With its PIN, a token was put there on purpose.
     if kind == InstanceKind::Dta && !instance.etc("pin").exists() {

@@ -87,10 +87,10 @@ pub fn remove(args: &RemoveArgs) -> Result {
 /// The file `removal.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RemovalRecord {
+pub struct RemovalRecord {
     v: FormatVersion1,
     /// The original paths, in the order in which they move.
-    moved: Vec<PathBuf>,
+    pub moved: Vec<PathBuf>,
     /// What the operator still has to take care of, as sentences.
     remains: Vec<String>,
 }
@@ -113,7 +113,8 @@ impl RemovalRecord {
         })
     }
 
-    fn parse(json: &[u8]) -> Option<Self> {
+    #[must_use]
+    pub fn parse(json: &[u8]) -> Option<Self> {
         let record: Self = serde_json::from_slice(json).ok()?;
         // Any other path would have its destination outside the folder.
         let is_plain = |path: &PathBuf| {
@@ -128,12 +129,9 @@ impl RemovalRecord {
     fn add_findings(&mut self, instance: &Instance) -> Result {
         let is_first_look = self.moved.is_empty();
         let Inventory { mut paths, remains } = Inventory::take(instance)?;
-        let working = working_files::belonging_to(instance);
-        paths.extend(
-            working
-                .into_iter()
-                .chain(working_files::of_removed(instance)),
-        );
+        paths.extend(working_files::belonging_to(instance));
+        paths.extend(working_files::of_removed(instance));
+        paths.extend(working_files::step_logs(instance));
 
         for path in paths {
             if !self.moved.iter().any(|known| path.starts_with(known)) {

@@ -2,12 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use base::files;
+use base::text::MAX_FILE_LEN;
 use ceremony::cli::current_set_plan;
 use ceremony::cli::plan_file::read_public_files;
 use ceremony::keys::{key_path, public_path};
 use cli_support::Instance;
 use cli_support::instance_files::entries;
 use operator_protocol::plan::CeremonyPlan;
+use quorum::{Manifest, ManifestHash, SignedManifest};
 
 use super::inventory::{log_origin, origin_in};
 use super::{REMOVED_DIR, file_name, finished_folders};
@@ -37,6 +40,25 @@ pub(super) fn of_removed(instance: &Instance) -> Vec<PathBuf> {
     found
 }
 
+/// The logs of `dta init` and `dta login start`. They hinder no set-up, but the next one would append to them.
+pub(super) fn step_logs(instance: &Instance) -> Vec<PathBuf> {
+    let Some(directory) = working_directory(instance) else {
+        return Vec::new();
+    };
+
+    let name = &instance.name;
+    let mut logs = files_where(&directory, |file| {
+        [format!("{name}-init.log"), format!("{name}-start.log")].contains(&file.to_owned())
+    });
+    logs.retain(|log| {
+        files::read_text(log, MAX_FILE_LEN).is_ok_and(|text| {
+            let heading = text.lines().next().unwrap_or_default();
+            heading.starts_with("# ") && heading.contains(": dta ")
+        })
+    });
+    logs
+}
+
 /// The existing files that a guided set-up of this name would come across, whoever they belong to.
 pub(super) fn usual_names(instance: &Instance) -> Vec<PathBuf> {
     let Some(directory) = working_directory(instance) else {
@@ -59,6 +81,9 @@ fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathBuf> {
     let origin = log_origin(owner);
     let mut found = registration_files(owner, origin.as_deref(), directory);
     found.extend(recovery_keys(owner, root, directory));
+    if let Some(origin) = &origin {
+        found.extend(reshare_files(&owner.name, origin, directory));
+    }
 
     let records = directory.join(format!("{}-ceremony", owner.name));
     if origin.is_none() || origin_in(&records.join(VKEY_FILE)) != origin {
@@ -70,12 +95,57 @@ fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathBuf> {
     if plan.is_file() && is_plan_of(&plan, &records) {
         // A real holder's key is that person's, and outlives the D-TA.
         if owner.is_trial() || !entries(&owner.softhsm_dir()).is_empty() {
-            found.extend(holder_keys(&plan, directory));
+            found.extend(holder_keys(&plan, directory, &found));
         }
         found.push(plan);
     }
     found.push(records);
     found
+}
+
+/// The plans, requests and records of `dta reshare`. Each plan succeeds the first manifest, or that of an earlier reshare.
+fn reshare_files(name: &str, origin: &str, directory: &Path) -> Vec<PathBuf> {
+    let mut own_hashes = Vec::from_iter(origin.strip_prefix("dta/").map(str::to_owned));
+    let mut found = Vec::new();
+
+    for epoch in 2.. {
+        let is_own = |hash: Option<ManifestHash>| {
+            hash.is_some_and(|it| own_hashes.contains(&it.to_string()))
+        };
+        let stem = format!("{name}-reshare-{epoch}");
+        let plan = directory.join(format!("{stem}.toml"));
+
+        // The plans of cancelled reshares have other endings.
+        let mut plans = files_where(directory, |file| file.starts_with(&format!("{stem}.")));
+        plans.retain(|file| current_set_plan::read(file).is_some_and(|it| is_own(it.succeeds)));
+        let has_plan = plans.contains(&plan);
+        found.extend(plans);
+        if has_plan {
+            found.extend(files_where(directory, |file| {
+                file == format!("{stem}-request.txt")
+            }));
+        }
+
+        let records = directory.join(stem);
+        match manifest_in(&records) {
+            Some(manifest) if is_own(manifest.predecessor) => {
+                own_hashes.push(manifest.hash().to_string());
+                found.push(records);
+            }
+            Some(_) => break,
+            None => {
+                found.extend((has_plan && records.is_dir()).then_some(records));
+                break;
+            }
+        }
+    }
+    found
+}
+
+fn manifest_in(records: &Path) -> Option<Manifest> {
+    let file = files_where(records, |name| name.starts_with("manifest-")).pop()?;
+    let signed = SignedManifest::from_json(&files::read(&file, MAX_FILE_LEN).ok()?);
+    Some(signed.ok()?.manifest)
 }
 
 fn is_plan_of(plan: &Path, records: &Path) -> bool {
@@ -89,13 +159,13 @@ fn is_plan_of(plan: &Path, records: &Path) -> bool {
     verified.is_ok_and(|(has_succeeded, _)| has_succeeded)
 }
 
-/// The key files of the plan's holders, unless another plan in the directory names the same key.
-fn holder_keys(plan_file: &Path, directory: &Path) -> Vec<PathBuf> {
+/// The key files of the plan's holders, unless a plan that stays in the directory names the same key.
+fn holder_keys(plan_file: &Path, directory: &Path, moving: &[PathBuf]) -> Vec<PathBuf> {
     let Some(plan) = current_set_plan::read(plan_file) else {
         return Vec::new();
     };
     let mut other_plans = files_ending_in(directory, ".toml");
-    other_plans.retain(|file| file != plan_file);
+    other_plans.retain(|file| file != plan_file && !moving.contains(file));
     let other_plans = Vec::from_iter(
         other_plans
             .iter()

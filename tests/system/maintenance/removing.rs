@@ -52,6 +52,14 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
     east.sh(&init).failed(WAITING);
     east.start();
     east.sh(&init).ok();
+    east.sh("echo '# today: dta init east' >east-init.log
+         reshare='dta reshare --root . --yes'
+         for epoch in 2 3; do
+           $reshare --holder-key alice.holder --passphrase-file ../pass --share $(ls east-*/*-$((epoch - 1))-1-1.share)
+         done
+         $reshare || test $? = 4; $reshare --cancel; $reshare || test $? = 4
+         ls east-reshare-3/manifest-3.json east-reshare-4.cancelled-1 east-reshare-4-request.txt")
+        .ok();
 
     let refusal = east.sh(REMOVE).failed(6);
     for server in &east.servers {
@@ -262,6 +270,19 @@ fn set_up_lists_all_leftovers_of_a_d_ta_before_it_writes() {
 }
 
 #[test]
+fn the_records_of_an_unknown_ceremony_stop_set_up_before_it_writes() {
+    let world = TestDeployment::new();
+    let east = world.machine("east", "east");
+    east.sh("mkdir east-ceremony; touch east-ceremony/manifest.json")
+        .ok();
+    let before = east.files_in_place();
+
+    let refusal = east.sh(&init_command("")).failed(6);
+    assert_output_contains(refusal, "move the folder east-ceremony elsewhere");
+    assert_eq!(east.files_in_place(), before);
+}
+
+#[test]
 fn a_new_login_service_takes_nothing_of_an_earlier_one() {
     let world = TestDeployment::new();
     let east = world.dta("east");
@@ -284,6 +305,12 @@ fn a_new_login_service_takes_nothing_of_an_earlier_one() {
     login.sh(&request).ok();
     accept("first");
     login.sh(&start).failed(WAITING);
+
+    // The files of a service that is set up are no leftovers, not even for a D-TA of the same name.
+    login
+        .sh("cp -a . ../both; cd ../both
+             dta setup login --root . --public-authority localhost:8443 --softhsm --self-signed")
+        .ok();
 
     // A run that was killed after it had generated the key goes on with that key.
     login
