@@ -10,7 +10,7 @@ log=$work/production.log count=0
 operate() {
   name=${1%%#*}
   count=$((count + 1))
-  typed "$name" "${1#*# }" "${@:2}" >>"$log" && deliver "$name"
+  typed "$name" "${1#*# }" "${@:2}" >>"$log"
 }
 # at_home SCRIPT: what people do on their own computers. They share the machine `monitor`, where no D-TA's files are.
 at_home() { on monitor "cd home; $1" >>"$work/people.log" 2>&1; }
@@ -31,11 +31,13 @@ on login systemctl start nginx
 on monitor systemctl start prometheus
 
 mapfile -t trial < <(lines guide/start/tutorial.md "^[0-9]")
-for line in "${trial[@]}"; do operate "$line" "unless 443" east.example "of holder 1" alice "first administrator" kim; done
-# The mail with the trial's texts stays where it has arrived.
+for line in "${trial[@]}"; do
+  operate "$line" "unless 443" east.example "of holder 1" alice "first administrator" kim
+  deliver "$name"
+done
 count=0
 mapfile -t remove < <(lines guide/start/tutorial.md "Remove the trial")
-for line in "${remove[@]}"; do operate "$line" "${line##* }*" "${line##* }"; done
+for line in "${remove[@]}"; do operate "$line" "to remove it" "${line##* }"; done
 for name in east west login; do
   [ -z "$(on "$name" "ls /etc/dta; systemctl list-units --plain --no-legend --state active 'dta*'")" ]
 done
@@ -72,10 +74,16 @@ done
 mv "$work"/east/root/east-ceremony/*.share "$home"
 
 mapfile -t start < <(lines guide/start/production.md "Start the login")
-sed 's|/etc/letsencrypt/live/login.example|/root|' "$source/docs/examples/nginx.conf" >"$work/login/root/pasted"
+cp "$source/docs/examples/nginx.conf" "$work/login/root/pasted"
+certbot=$work/login/etc/letsencrypt/live/login.example
+install -D "$work/ca/login.key" "$certbot/privkey.pem"
+cat "$work"/ca/{login,issuing}.pem >"$certbot/fullchain.pem"
 # Mail replaces the trial's texts with the new ones.
 rm -f "$work"/*/root/*.{request,answer}
-for line in "${start[@]}"; do operate "${line/login start/login start --ca-file ca.pem}" "first administrator" kim; done
+for line in "${start[@]}"; do
+  operate "${line/login start/login start --ca-file ca.pem}" "first administrator" kim
+  deliver "$name"
+done
 visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log" | tail -n 1)"
 ok "two D-TAs with real holders serve a login behind nginx, and its administrator has enrolled: $count commands so far"
 
@@ -103,7 +111,13 @@ power_on east --bind "$work/east.copies:/mnt/backups" --bind "$work/east.anchor:
 { await firing DtaSealed || await firing DtaSealed; } >"$work/prometheus.log"
 visit kim https://login.example/
 cp -p "$home"/{ann,ben}.holder "$home"/*{ann,ben}*.share "$work/east/root"
-operate "${reboot[1]}" "Key file*" ann.holder "Key file*" ben.holder
+# The first holder's command waits for the second. Its subshell cannot count.
+count=$((count + 1))
+log=$work/ann.log operate "${reboot[1]}" "Key file*" ann.holder &
+first=$!
+await grep -q "is accepted" "$work/ann.log"
+operate "${reboot[1]}" "Key file*" ben.holder
+wait "$first"
 rm "$work"/east/root/*.{holder,share}
 on east dta status >"$work/status.log"
 ok "a reboot raises the alert, and two holders unlock the D-TA: $count commands so far"
@@ -111,7 +125,7 @@ ok "a reboot raises the alert, and two holders unlock the D-TA: $count commands 
 mapfile -t reshare < <(lines guide/start/production.md "Replace a holder")
 exits 4 operate "${reshare[0]}"
 approve east-reshare-2.toml
-exits 4 operate "${reshare[1]}"
+exits 4 operate "${reshare[1]}" "at this keyboard?" n
 cp "$work"/east/root/east-reshare-2-request.txt "$home"
 at_home 'for who in ann cy dave; do
   dta answer east-reshare-2-request.txt --purpose reshare --plan east-reshare-2.toml --out $who.txt \

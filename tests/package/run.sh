@@ -12,7 +12,7 @@ if [ "${1:-install}" = install ]; then
   for release in "${releases[@]}"; do packaging/scripts/last-release.sh "$release"; done
   # production.sh and year.sh drive a browser.
   packaging/scripts/clients.sh install
-  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus bookworm "$work/debian" >"$work/log" ||
+  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus,procps bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
   chroot "$work/debian" systemctl --quiet disable nginx prometheus
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"

@@ -69,7 +69,7 @@ name=west
 keyid=$(on west dta customer show login-example --json | jq -er '.signing_keys[0].keyid')
 ending=$(sed -n "/^# [a-z]/ { s/^# //; s/east/west/g; s/acme/login-example/; s/KEYID/$keyid/; p }" "$source/docs/reference/dta/ending.md")
 while read -r -u 4 line; do
-  typed west "$line" "to retire k1" login-example "west*" west >>"$work/ending.log"
+  typed west "$line" "to retire k1" login-example "to remove it" west >>"$work/ending.log"
 done 4<<<"$ending"
 left=$(on west "find /etc /var/lib/dta* /var/backups -name dta-removed -prune -o -name '*west*' -print; systemctl list-units --plain --no-legend --state active 'dta*'")
 [ -z "$left" ]

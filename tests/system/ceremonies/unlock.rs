@@ -112,7 +112,7 @@ fn one_of_one_is_allowed_and_said_to_be_no_split() {
     let checked = dta.dta(&format!("ceremony check {:?}", dta.arg("plan.toml")));
     assert_eq!(checked.code, 0, "{checked:?}");
     let printed = format!("{}{}", checked.stdout, checked.stderr);
-    assert!(printed.contains("not split"), "{printed}");
+    assert!(printed.contains("alone can unlock"), "{printed}");
     dta.run_ceremony().ok();
     let mut dta = dta;
     dta.start();

@@ -15,11 +15,13 @@ use crate::common::golden::masked;
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// The commands that take a holder's key for no ceremony of their own.
-const NO_CEREMONIES: [&str; 6] = [
+const NO_CEREMONIES: [&str; 7] = [
     // It runs `dta ceremony run` and `dta unlock`.
     "init",
     // It runs `dta ceremony restore` and `dta unlock`.
     "restore",
+    // It calls holders to the keyboard as `dta ceremony reshare` does.
+    "reshare",
     // A holder's own files. They sign nothing for anybody else.
     "holder duplicate",
     "holder forget-log",
