@@ -60,7 +60,7 @@ impl TokenOwnershipChecker<'_> {
         Err(conflict(message).remedy_is(
             "if every other machine of this D-TA is permanently shut down, unlock this machine first. If the HSM \
              refuses the user PIN, rename pin_file instead of unlocking. To practise a restore, see \
-             docs/reference/operations/restore.md",
+             docs/guide/operations/restore.md",
         ))
     }
 

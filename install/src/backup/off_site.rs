@@ -129,7 +129,7 @@ fn check_medium(destination: &Path) -> Result<bool> {
         return Err(refused(what).remedy_is("mount another machine's disk there, and copy again"));
     }
 
-    // A network file system has no block device.
+    // A network or FUSE file system has no block device, and counts as remote. An iSCSI volume counts as local.
     let is_local_disk = major(device) != 0 || LOCAL_WITHOUT_DEVICE.contains(&magic);
     if is_local_disk {
         let warning = format!(

@@ -37,7 +37,7 @@ use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 
 const ROLES: [&str; 3] = ["hsm", "authority", "proxy"];
 const MANUAL_RESTORE_HINT: &str = "If a D-TA's files are not in /etc/dta/NAME, use `dta ceremony restore`, or `dta ceremony recover` for a new HSM \
-    (docs/reference/by-hand/restore.md)";
+    (docs/guide/operations/restore.md)";
 
 /// A D-TA's backup, and the places that it is restored to.
 pub(super) struct DtaRestore<'a> {

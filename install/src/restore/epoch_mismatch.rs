@@ -118,6 +118,6 @@ fn epoch_of(chain: &ManifestChain) -> Epoch {
 fn steps_for_holders(epoch: Epoch) -> String {
     format!(
         "The holders of epoch {epoch} bring their old shares, and {MOVE_CHECKPOINT_FILES}. Then reshare again, \
-         because the shares of former holders become valid again (docs/reference/operations/restore.md)"
+         because the shares of former holders become valid again (docs/guide/operations/restore.md)"
     )
 }
