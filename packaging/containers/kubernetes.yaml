@@ -1,4 +1,4 @@
-# The login service on Kubernetes, with its data in PostgreSQL. docs/reference/operations/containers.md has the commands, which make the
+# The login service on Kubernetes, with its data in PostgreSQL. docs/guide/operations/containers.md has the commands, which make the
 # Secret dta-login. Podman has run the ConfigMap and the Deployment; no real cluster has been tried.
 #
 # Replace these with your own:
@@ -136,6 +136,7 @@ spec:
         - name: config
           configMap: { name: dta-login }
         - name: secrets
+          # The verifier refuses world-readable files, which are the default.
           secret: { secretName: dta-login, defaultMode: 0440 }
         - name: sockets
           emptyDir: {}

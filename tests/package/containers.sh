@@ -25,7 +25,7 @@ guide() {
   commands=$(awk -v heading="$1" -v wanted="$2" '
     /^```/ { block += !open && here && /console/; open = !open; next }
     !open && /^#/ { here = substr($0, index($0, " ") + 1) == heading }
-    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source"/docs/{guide,reference}/operations/containers.md | sed "${3:-}")
+    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source/docs/guide/operations/containers.md" | sed "${3:-}")
   [ -n "$commands" ]
   eval "$commands" >"$log" 2>&1
 }
