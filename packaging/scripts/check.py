@@ -84,6 +84,7 @@ def ceremony(folder: str, *modules: str) -> Area:
 
 AREAS = [
     Area("*.md docs/images/* packaging/book.toml packaging/scripts/book.py"),
+    Area("README.md", "readme"),
     Area("docs/*/ceremonies/*", "hardware_keys"),
     Area("docs/reference/applications/openid-connect.md", "logins::third_party"),
     Area("docs/samples/*", "real_world_input::operators tunnel", "rdeps(dta)"),

@@ -2,6 +2,7 @@
 
 mod browser_example;
 mod dev;
+mod readme;
 mod sdk;
 pub mod tunnel;
 mod two_servers;
