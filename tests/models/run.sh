@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs ProVerif on the models in this folder, and prints one verdict a line. docs/design/proofs.md explains the models.
+# Runs ProVerif on the models in this folder, and prints one verdict a line. README.md explains the models.
 #
 # usage: run.sh [MODEL...]        as in `run.sh unlock`; by default every model
 #

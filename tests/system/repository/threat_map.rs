@@ -159,8 +159,8 @@ fn a_map_with_a_gap_or_a_dead_name_is_refused() {
 }
 
 #[test]
-fn the_page_on_proofs_says_what_each_model_trusts() {
-    let page = read("docs/design/proofs.md");
+fn the_readme_of_the_models_says_what_each_model_trusts() {
+    let page = read("tests/models/README.md");
     for file in fs::read_dir(Path::new(ROOT).join("tests/models")).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         if let Some(model) = name.strip_suffix(".pv") {
