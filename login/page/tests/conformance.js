@@ -1,4 +1,4 @@
-// Runs plans of the OpenID Foundation's suite against a login. docs/design/conformance.md says what it needs.
+// Runs plans of the OpenID Foundation's suite against a login. tests/system/logins/README.md says what it needs.
 import assert from 'node:assert/strict';
 import { setTimeout } from 'node:timers/promises';
 import { ISSUER, browser, click, device, dta, enrol } from './stage.js';

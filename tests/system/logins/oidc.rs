@@ -1,4 +1,4 @@
-//! The points of the OpenID Basic profile and of RFC 9700, as `docs/design/conformance.md` lists them.
+//! The points of the OpenID Basic profile and of RFC 9700, as this folder's `README.md` lists them.
 
 use std::collections::HashMap;
 
