@@ -6,6 +6,7 @@ use std::path::Path;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const PAGE: &str = include_str!("../../../docs/design/audit-scope.md");
+const GUARANTEES: &str = include_str!("../../README.md");
 const FILE_LISTS: &str = include_str!("audit_scope.md");
 
 #[test]
@@ -68,19 +69,16 @@ fn exactly_the_files_that_the_page_lists_have_unsafe_code() {
 }
 
 #[test]
-fn every_test_that_the_page_names_exists() {
+fn every_rule_for_secrets_names_tests_that_exist() {
     let sources = sources();
-    for row in table(PAGE, "Rules and their tests") {
+    for row in table(GUARANTEES, "Rules for secrets") {
         let mut names = code_spans(row[1]);
         names.retain(|name| !name.starts_with("make "));
         assert!(!names.is_empty(), "no test holds the rule: {}", row[0]);
         for name in names {
             let definition = format!("fn {name}(");
             let exists = sources.values().any(|text| text.contains(&definition));
-            assert!(
-                exists,
-                "docs/design/audit-scope.md names the missing test {name}"
-            );
+            assert!(exists, "tests/README.md names the missing test {name}");
         }
     }
 }

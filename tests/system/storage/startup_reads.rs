@@ -1,4 +1,4 @@
-//! Compares the threat model's table of what the authority trusts at startup with the files that it really looks at.
+//! Compares the specification's table of what the authority reads at startup with the files that it really looks at.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -8,7 +8,7 @@ use crate::common::customer::TestCustomer;
 use crate::common::process::{ServerProcess, authority_for, dta, wait_for};
 
 #[test]
-fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_threat_model() {
+fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_specification() {
     let mut instance = Dta::unlocked("reads");
     TestCustomer::register(&[&instance], "acme");
     instance.authority.take().unwrap().terminate();
@@ -31,7 +31,7 @@ fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_threat_model() {
     wait_for("its start", || instance.operator("status").code == 3);
     instance.unlock(&[1, 2]);
 
-    let page = include_str!("../../../docs/design/threat-model.md");
+    let page = std::fs::read_to_string("docs/specification/state.md").unwrap();
     let (_, table) = page.split_once("| what is read |").unwrap();
     let rows = table.lines().take_while(|line| !line.is_empty());
     let first_cells = String::from_iter(rows.filter_map(|row| row.split('|').nth(1)));
