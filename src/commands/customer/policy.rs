@@ -84,7 +84,25 @@ pub(super) fn run(command: PolicyCommand) -> Result {
 /// Reads a policy, and refuses a file that sets nothing. That would lift every restriction, and is usually what a
 /// failed `policy show >FILE` left.
 fn read(file: &Path, customer: &str) -> Result<(CustomerPolicy, toml::Table)> {
-    let (policy, config::ConfigSnapshot { table: written, .. }) = config::load_with_source(file)?;
+    let (policy, config::ConfigSnapshot { table: written, .. }) = match config::load_with_source(
+        file,
+    ) {
+        Ok(loaded) => loaded,
+        // The usual remedies name --config and the servers' samples, and a policy has neither.
+        Err(error @ config::ConfigError::Read { .. }) => {
+            return Err(Error::new(ExitKind::Usage, error).remedy_is(format!(
+                "check the path after --file; `dta customer policy show {customer}` prints a policy to edit"
+            )));
+        }
+        Err(error @ config::ConfigError::Invalid { .. }) => {
+            return Err(Error::new(ExitKind::Usage, error).remedy_is(format!(
+                "correct the line; `dta customer policy show {customer}` prints a valid policy, and \
+                 docs/guide/dta/customers.md explains every key"
+            )));
+        }
+        Err(error) => return Err(error.into()),
+    };
+
     let is_setting = |value: &toml::Value| value.as_table().is_none_or(|table| !table.is_empty());
     if written.values().any(is_setting) {
         return Ok((policy, written));
