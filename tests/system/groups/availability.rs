@@ -31,8 +31,7 @@ struct GuidePage {
 impl GuidePage {
     fn read() -> Self {
         let mut blocks = Vec::new();
-        let pages = ["guide/dta/group.md", "reference/dta/groups.md"].map(read_guide);
-        for section in pages.concat().split("\n##") {
+        for section in read_guide("guide/dta/group.md").split("\n##") {
             let heading = section.lines().next().unwrap().trim_matches(['#', ' ']);
             for (number, rest) in section.split("```sh").enumerate().skip(1) {
                 let block = sh_blocks(&format!("```sh{rest}"));
@@ -71,18 +70,16 @@ impl GuidePage {
         for dta in dealers {
             for (number, name) in [(1, "alice"), (2, "bob")] {
                 std::fs::copy(dta.holder_key(number), dta.path(&format!("{name}.holder"))).unwrap();
-                let sign = self
-                    .block("The holders' signatures", 1)
-                    .replace("alice", name);
+                let sign = self.block("The holders sign", 1).replace("alice", name);
                 at_operator(dta, customer, &format!("{sign}rm request.txt {name}.txt")).ok();
             }
         }
         at_customer(customer, command).ok();
         for dta in members {
-            let backup = format!("rm -f *.backup\n{}", self.block("Before you finish", 1));
+            let backup = format!("rm -f *.backup\n{}", self.block("Finish", 1));
             at_operator(dta, customer, &backup).ok();
         }
-        let printed = at_customer(customer, self.block("Finish", 1)).ok();
+        let printed = at_customer(customer, self.block("Finish", 2)).ok();
         assert!(
             printed.contains("The split is finished"),
             "{case}: {printed}"
