@@ -11,7 +11,7 @@ use super::refetched_shares::EnrolmentTracker;
 use super::sections::describe_operator;
 use super::uptime::{UptimeGap, UptimeGapKind};
 
-/// The rules and their meanings, the gravest first. They also appear at the end of the page and in docs/reference/dta/audit.md.
+/// The rules and their meanings, the gravest first. Every report ends with them.
 pub(super) const RULES: [(&str, &str); 20] = [
     (
         "impossible",

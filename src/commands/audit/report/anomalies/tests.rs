@@ -376,16 +376,9 @@ fn an_enrolment_from_before_the_period_counts() {
 }
 
 #[test]
-fn every_rule_has_a_name_of_its_own_and_a_meaning() {
+fn every_rule_has_a_name_of_its_own() {
     let mut names: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), RULES.len());
-    let guide = include_str!("../../../../../docs/reference/dta/audit.md");
-    for (name, meaning) in RULES {
-        assert!(
-            guide.contains(&format!("| `{name}` | {meaning} |")),
-            "{name}"
-        );
-    }
 }
