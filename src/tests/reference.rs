@@ -1,6 +1,7 @@
-//! Generates the reference of commands from the program, and that of configuration keys from the samples.
+//! Generates the reference of commands from the program, that of configuration keys from the samples, and that of
+//! metrics and alerts from their help texts and rules.
 //!
-//! The tests compare both with the committed pages. With `DTA_UPDATE_GOLDEN` they write the pages instead.
+//! The tests compare each with the committed pages. With `DTA_UPDATE_GOLDEN` they write the pages instead.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -61,6 +62,86 @@ fn the_reference_has_every_key_as_its_sample_describes_it() {
     }
 
     assert_is_current("reference/configuration.md", &page);
+}
+
+/// The page's own text before its first table stays. System tests compare the tables with what live processes serve.
+#[test]
+fn the_reference_has_every_metric_and_alert_as_its_source_describes_it() {
+    const PAGE: &str = "reference/operations/metrics.md";
+    let committed = fs::read_to_string(Path::new(DOCS).join(PAGE)).unwrap();
+    let (introduction, _) = committed.split_once("\n## Metrics\n").unwrap();
+
+    let of_a_dta = table_of_metrics(&[
+        "authority/src/issue/issuer.rs",
+        "authority/src/serve/metrics.rs",
+        "crates/server-support/src/backup_stamps.rs",
+        "crates/server-support/src/certificates/mod.rs",
+        "crates/server-support/src/monitoring.rs",
+    ]);
+    let of_a_login = table_of_metrics(&[
+        "login/server/src/portal/state.rs",
+        "login/server/src/verifier/state.rs",
+    ]);
+    let alerts = table_of_alerts(&read_source("packaging/monitoring/alerts.yml"));
+
+    let page = format!(
+        "{introduction}\n## Metrics\n\n{of_a_dta}\n## The login service's metrics\n\n{of_a_login}\n## Alerts\n\n{alerts}"
+    );
+    assert_is_current(PAGE, &page);
+}
+
+fn read_source(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+}
+
+/// Reads the sources, because no single process serves every metric. A help text is the argument after the name.
+fn table_of_metrics(paths: &[&str]) -> String {
+    let mut rows = BTreeMap::new();
+    for path in paths {
+        let source = read_source(path);
+        let (source, _) = source.split_once("\nmod tests {").unwrap_or((&source, ""));
+        for call in source.split("\"dta_").skip(1) {
+            let (name, arguments) = call.split_once("\",").unwrap();
+            let help = match arguments.trim_start().strip_prefix('"') {
+                Some(literal) => literal,
+                None => source.split_once("const HELP: &str = \"").unwrap().1,
+            };
+            let (help, _) = help.split_once('"').unwrap();
+            let row = format!("| `dta_{name}` | {} |\n", cell(help));
+            rows.insert(name.to_owned(), row);
+        }
+    }
+    "| metric | meaning |\n|---|---|\n".to_owned() + &String::from_iter(rows.into_values())
+}
+
+fn table_of_alerts(rules: &str) -> String {
+    let mut table = "| alert | rule | meaning and remedy |\n|---|---|---|\n".to_owned();
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        let value = |key: &str| {
+            let (_, rest) = rule.split_once(&format!("  {key}: "))?;
+            // The further lines of a folded expression are for processes of earlier releases.
+            let line = rest.trim_start_matches(">-\n").lines().next()?;
+            Some(line.trim().trim_matches('"'))
+        };
+
+        let severity = match value("labels").unwrap() {
+            "{severity: page}" => "page",
+            "{severity: ticket}" => "ticket",
+            _ => "by `level`",
+        };
+        let mut condition = format!("`{}`", value("expr").unwrap());
+        if let Some(duration) = value("for") {
+            condition += &format!(" for {duration}");
+        }
+        table += &format!(
+            "| `{name}` ({severity}) | {} | {} {} |\n",
+            cell(&condition),
+            cell(value("summary").unwrap()),
+            cell(value("remedy").unwrap())
+        );
+    }
+    table
 }
 
 fn visible(parent: &Command) -> impl Iterator<Item = &Command> {
