@@ -388,7 +388,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Next,
                 DoctorTopic::Console,
                 "no console is set up on this machine",
-                "follow docs/reference/by-hand/login.md, if a help desk needs one",
+                "follow \"Add the console\" in docs/guide/login/running.md, if a help desk needs one",
             );
         }
     }

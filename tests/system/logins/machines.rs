@@ -544,7 +544,7 @@ fn every_command_of_the_guide_works() {
 #[test]
 fn a_login_is_set_up_on_postgres_by_hand_and_moves_back_as_the_reference_says() {
     let [before, _, after] = parts_of_the_guide();
-    let by_hand = read_guide("reference/by-hand/login.md");
+    let by_hand = read_guide("guide/login/running.md");
     let (_, first_machine) = by_hand.split_once("## On PostgreSQL").unwrap();
     let (second_machine, fail_over) = after.split_once("## Failover").unwrap();
     let applications = read_guide("reference/applications/openid-connect.md");
