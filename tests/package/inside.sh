@@ -129,7 +129,7 @@ ok "the doctor is content, and finds a key that the proxy cannot read"
 
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext subjectAltName=DNS:login.example \
   -addext basicConstraints=CA:FALSE -keyout privkey.pem -out fullchain.pem 2>/dev/null
-dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/reference/by-hand/login.md | sed -n '/^## Install/,/^```$/p' | sed '1,/^```sh/d; $d' >commands
+dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/guide/login/running.md | sed -n '/^## Install/,/^```$/p' | sed '1,/^```sh/d; $d' >commands
 # shellcheck disable=SC1091
 . ./commands >login.log 2>&1
 grep '^https://login.example/' login.log >invitation
