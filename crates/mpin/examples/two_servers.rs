@@ -1,7 +1,21 @@
-//! One of two M-Pin servers that decide logins together. `docs/reference/building/two-servers.md` shows how to run it.
+//! One of two M-Pin servers that decide logins together. The module `mpin::two_servers` explains the protocol.
 //!
 //! It serves one login at a time, and speaks the lines of `dta device login --server`. The two servers meet at a Unix
 //! socket. On two machines they need mutual TLS instead, and the device needs TLS too.
+//!
+//! To try it, run these commands beside `make demo`. Alice's PIN is 4711. The D-TAs `one` and `two` are the parties 1
+//! and 2 of a group. For two D-TAs without a group, pass `first` and `second` in place of `1/2` and `2/1`.
+//!
+//! ```sh
+//! cargo build -p mpin --example two_servers
+//! PATH=$PWD/target/demo/bin:$PWD/target/debug/examples:$PATH
+//! cd target/demo/shop
+//! dta request server-share --dta one --out one.share
+//! dta request server-share --dta two --out two.share
+//! two_servers 2/1 two.share tries-two pair.sock &
+//! two_servers 1/2 one.share tries-one pair.sock 127.0.0.1:4000 &
+//! dta device login --device alice.device --server 127.0.0.1:4000 --config customer.toml
+//! ```
 #![allow(clippy::print_stdout)]
 
 use std::error::Error;

@@ -1,10 +1,25 @@
 //! A login that two servers decide together. Each holds the server share of one D-TA, and their sum exists nowhere.
 //!
 //! So an attacker who steals one server's share and a token cannot test PINs offline. Devices need no change, but they
-//! must prove `x`. **This has no proof of security, and no outside review.** `docs/reference/building/two-servers.md`
-//! has the argument.
+//! must prove `x`, and one-pass logins are not possible. **This has no proof of security, and no outside review.**
 //!
-//! Both servers take the same steps, over a channel that the caller authenticates:
+//! It needs two D-TAs, or a group with a threshold of 2, and both servers must be up. If one fails after the attempt is
+//! stored, the attempt counts as a wrong PIN. Do not use it if a server also has the role `enrol`, as the login service
+//! does, because an attacker who compromises that server needs no PIN.
+//!
+//! # In production
+//!
+//! - Give each server its own signing key, with the role `server-share` at its own D-TA only. A key that has this role
+//!   at two D-TAs can fetch the whole server secret.
+//! - If one server has ever held the whole secret, destroy every copy of it, or rotate to a new master key.
+//! - Authenticate the channel between the servers, for example by mutual TLS.
+//! - Give each server its own database of attempts, which the other cannot write.
+//! - Use [`PermitPolicy::Required`] on both servers, so that each enforces revocations by itself.
+//! - A dishonest server can claim that a login was accepted, so take the verdict from both servers.
+//!
+//! # The protocol
+//!
+//! Both servers take the same steps. `examples/two_servers.rs` has the whole exchange, and says how to try it.
 //!
 //! | step | takes | gives |
 //! |---|---|---|
@@ -17,7 +32,12 @@
 //!
 //! With `W = U + y * B`, the first server computes `h = e(V, Q) * e(W, S_1)`, and the second `h = e(-W, S_2)`. The two are
 //! equal exactly if the PIN is right. Either would let the other server test PINs offline, so they compare them as CPace
-//! compares passwords: each hashes its `h` to a generator of G1, and they confirm a Diffie-Hellman key under it.
+//! compares passwords: each hashes its `h` to a generator of G1, and they confirm a Diffie-Hellman key under it. That
+//! allows one guess for each run, and the proof of `x` ties the guess to the identity whose attempt was stored. In a
+//! group, each share is first multiplied by its Lagrange coefficient.
+//!
+//! `y` is a hash of `B`, `U` and both nonces, so neither server can force `W` to zero. A zero `W` would let a dishonest
+//! server pass without a PIN, and reset the other server's count of attempts.
 //!
 //! Only the backend `blst` can encode `h`.
 

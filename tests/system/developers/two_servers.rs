@@ -1,4 +1,4 @@
-//! The example of `docs/reference/building/two-servers.md`: two server processes, each with the share of one D-TA, and an unchanged device.
+//! The example of `mpin::two_servers`: two server processes, each with the share of one D-TA, and an unchanged device.
 
 #[allow(dead_code, reason = "this program has a `main` of its own")]
 #[path = "../../../crates/mpin/examples/two_servers.rs"]
