@@ -12,7 +12,14 @@ use tempfile::TempDir;
 
 use crate::common::process::{CommandOutput, ServerProcess, children_of, dta, run, wait_for};
 use crate::common::pty::{Pty, PtyOptions};
-use crate::guides::sh_blocks;
+use crate::guides::{read_guide, sh_blocks};
+
+/// The commands that "Your first share" gives for a developer's tests.
+fn commands_for_tests() -> String {
+    let page = read_guide("guide/building/first-share.md");
+    let (_, section) = page.split_once("## Run your tests").unwrap();
+    sh_blocks(section)
+}
 
 /// A developer's working directory, with a home and a temporary directory.
 struct DeveloperDirectory(TempDir);
@@ -104,7 +111,7 @@ const DAEMON: &str = r#"
 
 #[test]
 fn a_test_locks_unlocks_and_rotates_as_the_page_says_and_touches_no_real_site() {
-    let page = sh_blocks(include_str!("../../../docs/reference/building/dev.md"));
+    let page = commands_for_tests();
     let [_, lock, unlock, rotate, ..] = Vec::from_iter(page.lines())[..] else {
         panic!("{page}");
     };
@@ -214,7 +221,7 @@ fn a_new_customers_section_works_here_elsewhere_and_with_an_added_ca_file() {
 
 #[test]
 fn a_test_moves_past_midnight_as_the_page_says() {
-    let page = sh_blocks(include_str!("../../../docs/reference/building/dev.md"));
+    let page = commands_for_tests();
     let (_, recipe) = page.split_once("echo +0").unwrap();
     let test = r#"sh -ec 'day=$(date -u -d tomorrow +%F); echo +1d >clock.new; mv clock.new clock
         dta request time-permit --identity $(printf %064d 0) | grep $day'"#;
