@@ -112,7 +112,7 @@ for path in tests/package/*.sh; do
   case $script in
     containers.sh) known+='|^ *open && ' ;;
     offline.sh) known+='|^ *awk -v wanted' ;;
-    inside.sh) known+='|by-hand/(dta|login)\.md| guide\.md' ;;
+    inside.sh) known+='|(by-hand/dta|login/running)\.md| guide\.md' ;;
     tutorial.sh) known+='|start/tutorial\.md' ;;
     bare.sh) known+='|README\.md docs/CONTRIBUTING\.md' ;;
   esac
@@ -131,7 +131,7 @@ for ((number = 1; number < last; number++)); do take "block $number"; done
 
 read_as inside.sh reference/by-hand/dta.md "sed -n '/^## A trial/,/^## A real/ s/^# //p'"
 (($(wc -l <<<"$found") <= 10)) || fault "the trial has more than 10 commands"
-read_as inside.sh reference/by-hand/login.md "sed -n '/^## Install/,/^\`\`\`\$/p' | sed '1,/^\`\`\`sh/d; \$d'"
+read_as inside.sh guide/login/running.md "sed -n '/^## Install/,/^\`\`\`\$/p' | sed '1,/^\`\`\`sh/d; \$d'"
 
 read_as tutorial.sh guide/start/tutorial.md "sed '/^## Remove the trial/q'" >/dev/null
 trial=$found

@@ -1,11 +1,15 @@
 //! The pages of the ceremonies. Several people follow them, so `ceremony.sh` says who types which block when.
 
-use super::{ceremony_script, shell};
+use std::path::Path;
+
+use super::{DOCS, assert_samples, ceremony_script, shell};
 
 #[test]
 fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let empty = tempfile::tempdir().unwrap();
-    let printed = shell(empty.path(), &ceremony_script("")).ok();
+    let pages = "cat {guide,reference}/ceremonies/*.md guide/dta/install.md guide/operations/restore.md reference/by-hand/dta.md";
+    let pages = shell(Path::new(DOCS), pages).ok();
+    let printed = assert_samples(shell(empty.path(), &ceremony_script("")), &pages);
     assert!(printed.contains("no mistakes"), "{printed}");
     assert!(
         printed.contains("The D-TA is initialised, and 2 of 3 holders can unlock it."),

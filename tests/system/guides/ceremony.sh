@@ -43,11 +43,11 @@ dta ceremony drill --submit carol-drill.txt
 systemctl stop dta@east.target
 mv "$MACHINE/var/lib/dta/east" "$MACHINE/mnt/old"
 mkdir -m 700 "$MACHINE/var/lib/dta/east"
-follow 'reference/by-hand/restore.md#With the same HSM' 1
+follow 'guide/operations/restore.md#With the same HSM' 1
 rm -r "$MACHINE/var/lib/dta/east"
 enter alice carol
 bring ceremony unlock alice carol
-follow 'reference/by-hand/restore.md#From a single file' 1
+follow 'guide/operations/restore.md#From a single file' 1
 
 # Only state.db is lost.
 systemctl stop dta@east.target
@@ -134,9 +134,9 @@ mv "$lost" "$MACHINE/mnt/old"
 cp "$MACHINE/mnt/old/audit/checkpoint" .
 enter alice bob carol fred hans
 bring ceremony domain fred hans
-follow 'reference/by-hand/restore.md#With a new HSM' 1
+follow 'guide/operations/restore.md#With a new HSM' 1
 approve recover.toml
-follow 'reference/by-hand/restore.md#With a new HSM' 2
+follow 'guide/operations/restore.md#With a new HSM' 2
 
 # The same loss, and only the backup folder survives. The first run stops for the approvers.
 empty_machine led
@@ -145,7 +145,7 @@ enter alice bob carol fred gina
 room+=(--share ceremony --self-signed --approver-pub xena.holder.pub --approver-pub yves.holder.pub)
 if follow 'guide/operations/restore.md#Recover' 1; then exit 1; fi
 approve east-recovery-2.toml
-follow 'reference/by-hand/restore.md#Rehearse a recovery' 1
+follow 'guide/operations/restore.md#Recover' 2
 follow 'guide/operations/restore.md#Recover' 1
 
 # --- With an admin set ---------------------------------------------------------------------------

@@ -2,9 +2,11 @@
 
 use std::os::unix::fs::symlink;
 
-use super::{DOCS, commands, shell};
+use super::{DOCS, assert_samples, commands, read_guide, sh_blocks, shell};
 use crate::common::customer::new_identity;
 use crate::common::{Dta, write_private};
+
+const FIRST_SHARE: &str = "guide/building/first-share.md";
 
 #[test]
 fn every_command_of_the_api_guide_works_against_a_live_d_ta() {
@@ -66,7 +68,8 @@ digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base
     .replace("export DTA_AUTHORITY=...", "# registered above:")
     .replace("export DTA_NODE_KEY=...", "# registered above:")
     .replace("IDENTITY", &new_identity());
-    let printed = shell(here, &format!("{prelude}\n{filled}")).ok();
+    let output = shell(here, &format!("{prelude}\n{filled}"));
+    let printed = assert_samples(output, &read_guide("reference/building/clients.md"));
     assert!(printed.matches("\"share\"").count() >= 3, "{printed}");
     assert!(printed.matches("\"permits\"").count() >= 1, "{printed}");
 }
@@ -86,7 +89,7 @@ fn the_first_four_commands_lead_from_nothing_to_a_verified_client_share() {
         {requests}"#
     );
     let directory = tempfile::tempdir().unwrap();
-    let printed = shell(directory.path(), &script).ok();
+    let printed = assert_samples(shell(directory.path(), &script), &read_guide(FIRST_SHARE));
 
     let combined = printed.lines().last().unwrap();
     let combined: serde_json::Value = serde_json::from_str(combined).unwrap();
@@ -95,7 +98,10 @@ fn the_first_four_commands_lead_from_nothing_to_a_verified_client_share() {
 
 /// The commands of "Your first share": those of the trial, and those of the registration.
 fn first_share() -> (String, String) {
-    let mut trial = commands("guide/building/first-share.md");
+    let page = read_guide(FIRST_SHARE);
+    // `developers::dev` runs the rest.
+    let (page, _) = page.split_once("## Run your tests").unwrap();
+    let mut trial = sh_blocks(page);
     let registration = trial.split_off(trial.find("dta request new-key").unwrap());
     (trial, registration)
 }

@@ -1,13 +1,18 @@
 //! The pages for those who run a login, or connect an application to one.
 
-use super::{read_guide, sh_blocks, shell};
+use super::{assert_samples, read_guide, sh_blocks, shell};
 use crate::common::login_instance::LoginInstance;
 use crate::common::{pki, write_private};
 
-/// The commands of a page, without a last section that `logins::machines` or `logins::third_party` runs.
-fn commands_for_one_machine(page: &str) -> String {
+/// A page, without the sections that `ceremony.sh`, `logins::machines` or `logins::third_party` runs.
+fn part_for_one_machine(page: &str) -> String {
     let mut text = read_guide(page);
+    if let Some(start) = text.find("### Only the database") {
+        text = text.split_off(start);
+    }
     for heading in [
+        "### After a login service's restore",
+        "### On PostgreSQL",
         "## Applications in the database and in files",
         "## Password forms and LDAP",
     ] {
@@ -16,9 +21,8 @@ fn commands_for_one_machine(page: &str) -> String {
         }
     }
 
-    let commands = sh_blocks(&text);
-    assert!(!commands.is_empty(), "{page} has commands");
-    commands
+    assert!(!sh_blocks(&text).is_empty(), "{page} has commands");
+    text
 }
 
 #[test]
@@ -40,8 +44,7 @@ fn every_command_of_the_logins_guides_works() {
     }
     let guides = [
         "guide/login/running.md",
-        "guide/login/devices.md",
-        "reference/operations/restore.md",
+        "guide/operations/restore.md",
         "guide/login/new-key.md",
         "reference/login/security.md",
         "guide/login/break-in.md",
@@ -53,14 +56,10 @@ fn every_command_of_the_logins_guides_works() {
         "guide/applications/protect-an-api.md",
         "reference/applications/recipes.md",
         "reference/login/page.md",
-        "reference/applications/device-grant.md",
     ];
 
-    // `logins::machines` runs the section on PostgreSQL.
-    let by_hand = read_guide("reference/by-hand/login.md");
-    let (on_one_machine, _) = by_hand.split_once("## On PostgreSQL").unwrap();
-    let all_commands = sh_blocks(on_one_machine) + &guides.map(commands_for_one_machine).concat();
-    let filled = all_commands
+    let pages = guides.map(part_for_one_machine).concat();
+    let filled = sh_blocks(&pages)
         .replace("https://login.example", &instance.issuer)
         .replace(" /etc/", " etc/")
         .replace(" /var/", " var/")
@@ -73,7 +72,7 @@ fn every_command_of_the_logins_guides_works() {
         concat!(env!("CARGO_MANIFEST_DIR"), "/docs/samples/console.toml"),
         include_str!("login.sh")
     );
-    let printed = shell(&instance.path("."), &script).ok();
+    let printed = assert_samples(shell(&instance.path("."), &script), &pages);
     for expected in [
         "enrolled alice",
         "björn",

@@ -9,10 +9,12 @@ mod customers;
 mod login;
 mod operations;
 mod rules;
+mod samples;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use self::samples::assert_samples;
 use crate::common::process::{CommandOutput, dta};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");

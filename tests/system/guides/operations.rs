@@ -1,6 +1,6 @@
 //! The pages for a D-TA's operators and auditors.
 
-use super::{commands, read_guide, sh_blocks, shell};
+use super::{assert_samples, commands, read_guide, sh_blocks, shell};
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::{Dta, write_private};
 
@@ -9,7 +9,7 @@ const OPERATIONS: [&str; 4] = [
     "guide/operations/monitoring.md",
     "guide/dta/customers.md",
     "guide/operations/backup.md",
-    "reference/dta/remote-proxy.md",
+    "reference/operations/network.md",
 ];
 
 /// The ```sh blocks of a page before and after a heading.
@@ -47,9 +47,6 @@ fn every_command_of_the_operations_guide_works() {
         holder = dta.holder_key(1).display(),
     );
     let keyid = customer.key.verifying_key().keyid();
-    // The reference makes the key order that the guide carries out.
-    let add_key = "dta customer key add";
-    let sign_and_add_key = commands("reference/dta/customers.md") + add_key;
     // ceremony.sh and the auditor's test run the first blocks of these two pages.
     let (_, repair) = commands_around(
         "reference/operations/troubleshooting.md",
@@ -57,15 +54,14 @@ fn every_command_of_the_operations_guide_works() {
     );
     let (_, archive) = commands_around("reference/dta/audit.md", "## Archiving the log");
     let pages = OPERATIONS.map(commands).concat() + &repair + &archive;
-    assert_eq!(pages.matches(add_key).count(), 1);
     let filled = pages
-        .replace(add_key, &sign_and_add_key)
         .replace("ORDER", "next.signed")
         .replace("KEYID", &keyid)
         .replace("AUDIT", &dta.arg("state/audit"))
         .replace("VKEY", &dta.arg("out/authority.vkey"))
         .replace("ANCHOR", &dta.arg("anchor"));
-    let printed = shell(&directory, &format!("{prelude}\n{filled}")).ok();
+    let output = shell(&directory, &format!("{prelude}\n{filled}"));
+    let printed = assert_samples(output, &OPERATIONS.map(read_guide).concat());
     for expected in ["unlocked", "acme", "suspended", "verified"] {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
@@ -94,7 +90,10 @@ fn every_command_of_the_auditors_guide_works() {
         .replace("IDENTITY", "identity")
         .replace("FIRST", day)
         .replace("LAST", day);
-    let printed = shell(directory.path(), &filled).ok();
+    let printed = assert_samples(
+        shell(directory.path(), &filled),
+        &read_guide("guide/dta/audit.md"),
+    );
     for expected in [
         "seen:     1 earlier checkpoint is part of this log",
         " finding",

@@ -12,9 +12,10 @@ blocks() {
     inside { print FILENAME "#" heading " " number "\t" $0; next }
     /^#+ / { heading = $0; sub(/^#+ /, "", heading); number = 0 }
     FILENAME ~ /troubleshooting/ && heading != "First steps" { next } # operations.rs runs the rest.
+    heading == "Only the database" { next } # login.rs runs this.
     /^ *```sh$/ { inside = 1; number++ }' \
     {guide,reference}/ceremonies/*.md guide/dta/install.md \
-    guide/operations/restore.md reference/operations/troubleshooting.md reference/by-hand/{dta,restore}.md)
+    guide/operations/restore.md reference/operations/troubleshooting.md reference/by-hand/dta.md)
 }
 
 # follow PAGE#HEADING NUMBER...: runs these blocks of a section. Absolute paths lead into the machine, and each word in
