@@ -263,7 +263,7 @@ impl PageScenario {
         // Ben has only his key, his passphrase and his share. He has nothing to compare.
         assert_eq!(self.holders[BEN].checkpoint_file, None);
         let shown = self.read(BEN, "unlock", &request, None);
-        assert_contains(&shown.text, "cannot detect a truncated log");
+        assert_contains(&shown.text, "this tool cannot tell whether");
         assert!(!shown.text.contains("manifest's fingerprint"), "{shown:?}");
         self.agree(BEN, &["session", "submit"]);
 

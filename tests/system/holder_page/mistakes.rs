@@ -372,7 +372,7 @@ fn the_page_and_dta_keep_one_history() {
 
     assert_contains(
         task.read(page).unwrap().text,
-        "cannot detect a truncated log",
+        "this tool cannot tell whether",
     );
     let first = task.answer(page).unwrap();
     assert_eq!(first.checkpoint_file.as_ref(), Some(&history));
