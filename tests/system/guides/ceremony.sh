@@ -43,7 +43,7 @@ dta ceremony drill --submit carol-drill.txt
 systemctl stop dta@east.target
 mv "$MACHINE/var/lib/dta/east" "$MACHINE/mnt/old"
 mkdir -m 700 "$MACHINE/var/lib/dta/east"
-follow 'guide/operations/restore.md#With the same HSM' 1
+follow 'reference/by-hand/dta.md#With the same HSM' 1
 rm -r "$MACHINE/var/lib/dta/east"
 enter alice carol
 bring ceremony unlock alice carol
@@ -134,9 +134,9 @@ mv "$lost" "$MACHINE/mnt/old"
 cp "$MACHINE/mnt/old/audit/checkpoint" .
 enter alice bob carol fred hans
 bring ceremony domain fred hans
-follow 'guide/operations/restore.md#With a new HSM' 1
+follow 'reference/by-hand/dta.md#With a new HSM' 1
 approve recover.toml
-follow 'guide/operations/restore.md#With a new HSM' 2
+follow 'reference/by-hand/dta.md#With a new HSM' 2
 
 # The same loss, and only the backup folder survives. The first run stops for the approvers.
 empty_machine led
