@@ -211,6 +211,7 @@ impl CreatedResource {
                 "; it cannot unlock anything, and refers to {names}"
             )),
             Self::File(path) => ignore_not_found(fs::remove_file(path)).map_err(by_hand),
+            // Not recursive: the directory may have gained files that this ceremony did not create.
             Self::Directory(path) => ignore_not_found(fs::remove_dir(path)).map_err(by_hand),
             Self::Tree(path) => ignore_not_found(fs::remove_dir_all(path)).map_err(by_hand),
         }

@@ -113,10 +113,14 @@ impl SuppliedFiles {
     fn read(form: &ScreenForm, expected: SessionPurpose) -> Result<Self, ScreenError> {
         let request = read_request(form, expected)?;
         let checkpoint_file = file_inputs::read_checkpoint_file(form)?;
+
+        // Refuse an expired or rolled-back request before the holder types a passphrase.
         session::verify_session(request.incoming_session(&checkpoint_file, form.now))?;
 
         let plan = request.change().map(|change| {
             let mut text = file_inputs::plan_text(form)?;
+
+            // An editor or a mail program may have reformatted the holder's copy, which must not count as another plan.
             if is_same_but_for_formatting(&text, &change.plan) {
                 text.clone_from(&change.plan);
             }
@@ -126,6 +130,8 @@ impl SuppliedFiles {
                 Err(_) if text == change.plan => return Err(ScreenError::in_field("plan", NEEDS_NEWER_PAGE)),
                 plan => plan?,
             };
+
+            // The sender could put any plan into the request, so it must equal the copy that the holder has reviewed.
             let advice = "Choose the plan that you reviewed. If you have already done so, do not answer, and tell the other holders.";
             change.compare_plan(&text).map_err(|other| ScreenError::with_cause("plan", &other, advice))?;
             Ok::<_, ScreenError>(plan)
@@ -173,6 +179,7 @@ fn read_request(
             "request",
             file_inputs::read_file_field(form, "request", CHOOSE_REQUEST)?.1,
         ),
+        // With both, the holder could not tell which request the page answers.
         _ if form.file("request").is_some() => {
             return Err(ScreenError::in_field("pasted", TWO_REQUESTS));
         }
@@ -180,6 +187,7 @@ fn read_request(
     };
     let request = RequestToHolder::parse(text).map_err(|error| parse_error(field, &error))?;
 
+    // The holder chooses the purpose first, so that an unlock cannot be passed off as a drill.
     if request.purpose() != expected {
         let text = format!(
             "The D-TA asks you {}, but you chose {}. Do not answer before the operator has told you what the request is for.",
@@ -262,6 +270,8 @@ fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep
         Some(header),
     )?;
 
+    // These answers are only signatures. The header has pinned the manifest, so the share's value
+    // and PIN are not needed.
     if matches!(
         supplied.request,
         RequestToHolder::Hsms(..) | RequestToHolder::Split(_)

@@ -92,6 +92,7 @@ impl TokenOwnershipChecker<'_> {
             ));
         }
 
+        // If the token has already counted a wrong PIN, another one could lock the user out.
         let pin_state = hsm.info()?.user_pin;
         if pin_state != HsmPinState::Normal {
             return Ok(Some(format!("the user PIN was not tried ({pin_state})")));
@@ -126,6 +127,7 @@ impl TokenOwnershipChecker<'_> {
             Err(error) => return Err(error.into()),
         };
 
+        // The socket may lead to another token, whose anchor proves nothing about the one whose PINs will change.
         if token.serial != hsm.serial() {
             let message = format!(
                 "the dta hsm configured in {} serves another token, {token}",

@@ -80,6 +80,8 @@ pub(crate) fn run(args: &HsmCheckArgs) -> Result {
     };
 
     let module = Config::read(&config)?.module;
+
+    // An HSM that works for root may still refuse the service's user, who may lack the vendor's Unix group.
     let user_copy = UserConfigCopy::for_user(args.user.as_ref(), &config)?;
     let config = user_copy.as_ref().map_or(config, UserConfigCopy::config);
     let (mut capabilities, verdict) =

@@ -192,6 +192,8 @@ impl RecoveryDealing {
             ..current.clone()
         }
         .with_pinning_set_id();
+
+        // The shares must name the id that pins the manifest, and not the random one that they were dealt under.
         unlock.set_id = manifest.unlock.set_id();
 
         Ok(Self {
@@ -343,6 +345,7 @@ impl ManifestDraft {
             .find(|slot| slot.matches(kind, index))
             .ok_or_else(other_share)?;
 
+        // The comparison catches a faulty medium, and the commitments catch a faulty dealing.
         if verify_slices_are_equal(&slot.share.encode(), read_back.encoded()).is_err()
             || !set.commitments().verifies(&read_back.share().value)
         {
@@ -358,6 +361,7 @@ impl ManifestDraft {
         };
         let signed = signed.map_err(cannot_sign)?;
 
+        // Signing succeeds with the key of any holder of the set, but a colleague must not confirm this share.
         if signed.index() != index {
             let message = format!(
                 "the signing key of {} is not the one that the plan lists for holder {index}",
@@ -427,6 +431,9 @@ impl ManifestDraft {
             chain.map_err(|error| failed("the genesis manifest does not verify").because(error))?;
 
         let open = |kind| open_set(&chain, kind, &read_back).transpose();
+
+        // The master secrets will be escrowed to the manifest's public key. If the shares give another key, nobody
+        // would notice until a recovery fails.
         if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?) {
             derive_domain_key(&secret, domain)?;
         }
@@ -479,6 +486,8 @@ fn reconstruct_secret(
     shares: &[ReadBackShare],
 ) -> Result<QuorumSecret> {
     let kind = collector.kind();
+
+    // M shares would open the set, but a bad one among the rest would go unnoticed until its holder is needed.
     for share in shares.iter().filter(|share| share.kind == kind) {
         add_share(&mut collector, share.index, &share.encoded)?;
     }

@@ -171,11 +171,15 @@ impl<'a> InitCeremony<'a> {
         let mut draft = self.draft(dealing, &token, &k_hsm)?;
         let context = SealContext::from_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
+
+        // Go on with the value that the token returns, so that no state is encrypted under a wrap that does not open.
         let k_hsm = verify_wrap(self.init.hsm, &wrap, &context, draft.manifest())?;
         self.record_step(steps::k_hsm());
 
         let present = self.hand_out_shares(&mut draft)?;
         let initialised = self.open_set(draft, &token.node)?;
+
+        // This secret comes from the shares that were read back, so the holders' copies are known to unlock the state.
         let k_quorum = initialised.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
@@ -203,6 +207,9 @@ impl<'a> InitCeremony<'a> {
         // From here on, a D-TA depends on what was created.
         self.cleanup.keep_all();
         self.record_step(steps::commit(plan, self.display_path(self.init.state_dir)));
+
+        // This comes last. Had the ceremony failed after it, the cleanup would remove the only
+        // shares of the new SO PIN.
         self.set_so_pin(&initialised, &token)
             .map_err(so_pin_pending)?;
 
@@ -309,6 +316,7 @@ impl<'a> InitCeremony<'a> {
             let paths: Vec<_> = dealt.iter().flat_map(|(_, files)| files.clone()).collect();
             match outcome {
                 Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Postponed)) => {
+                    // The holder starts again later, and a share file is never overwritten.
                     self.cleanup.remove_files(&paths).context(CANNOT_WRITE)?;
                     waiting.push_back(at);
                     continue;
@@ -417,6 +425,8 @@ impl<'a> InitCeremony<'a> {
 
     pub(crate) fn sign(&self, node: &NodeKey, bytes: &[u8]) -> Result<[u8; 64]> {
         let signature = self.init.hsm.sign(node.node.as_str(), bytes)?;
+
+        // A token that signs with another key would otherwise leave a manifest or a transcript that nobody can verify.
         let invalid = || failed("the token's signature with the node key does not verify");
         node.verify(bytes, &signature).map_err(|_| invalid())?;
         signature.try_into().map_err(|_| invalid())

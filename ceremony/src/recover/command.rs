@@ -97,6 +97,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
     let pins = read_pins(&args.pins, backup.chain().authority_id())?;
 
+    // Find a missing age plugin now, and not after the recovery holders have given their shares.
     plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
     let mut prompter = build_prompter(&args, &plan)?;
     if !is_json() {

@@ -174,6 +174,8 @@ impl RecoveryRun<'_> {
         ));
 
         let info = self.ceremony.find_token()?;
+
+        // A recovery overwrites the token's anchor, which would lock out a D-TA that still uses this token.
         ensure_token_not_in_use(self.request.hsm, backup.chain(), &info.serial)?;
 
         // Draft the manifest now, so that the recovery holders can sign it in their turns. Its steps are recorded later.
@@ -187,6 +189,7 @@ impl RecoveryRun<'_> {
         // The key is no longer needed, and handing out shares may take hours.
         drop(domain_key);
 
+        // Whoever has the lost HSM can sign a forged backup, but its master keys would not match the customers' pins.
         self.verify_pins(&opened, &log)?;
         let before = log.last;
         for step in deferred_steps {
@@ -441,6 +444,8 @@ fn ensure_token_not_in_use(hsm: &HsmClient, chain: &ManifestChain, serial: &str)
         }
     };
 
+    // The backup does not list a token that was added after it, but that token can still decrypt the D-TA's state. Any
+    // other later anchor is from an earlier recovery.
     if epoch == chain.current().unlock.epoch() || was_added(hsm, authority, serial)? {
         let message = format!(
             "token {serial} belongs to this D-TA: it records a manifest of epoch {epoch} that is not in the backup"
@@ -505,6 +510,8 @@ fn draft_manifest(
         epoch,
     };
     let wrap = wrap_k_hsm(hsm, &token.key, &context, &k_hsm)?;
+
+    // Go on with the value that the token returns, so that no state is encrypted under a wrap that does not open.
     let k_hsm = verify_wrap(hsm, &wrap, &context, draft.manifest()).with_exit(ExitKind::Hsm)?;
     ceremony.record_step(steps::k_hsm());
 
@@ -524,6 +531,8 @@ fn draft_manifest(
 /// The first check that fails.
 pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a HolderSet> {
     let hash = current.hash();
+
+    // Approvals cover the plan, and `succeeds` ties it to one manifest. An old plan cannot be reused for another state.
     if plan.succeeds != Some(hash) {
         let message = match plan.succeeds {
             None => {
@@ -556,6 +565,7 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
         ));
     }
 
+    // Approvers are a second check on the holders, so nobody is both unless the plan allows it.
     if let Some(both) = find_approving_holder(plan, current) {
         let message =
             format!("{both} is both an approver of this plan and a current holder in the backup");
@@ -563,6 +573,8 @@ pub fn check_plan<'a>(plan: &CeremonyPlan, current: &'a Manifest) -> Result<&'a 
     }
 
     let domain = current.set(SetKind::Domain).ok_or_else(no_domain_set)?;
+
+    // A person in both sets would count towards both quorums, which the plan must allow explicitly.
     plan.ensure_no_shared_holder(SetKind::Unlock, (SetKind::Domain, domain))
         .map_err(RoleSeparationError::from)?;
 

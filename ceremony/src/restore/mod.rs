@@ -150,6 +150,8 @@ impl RestoreRun<'_> {
             .context("cannot create a directory")?;
         done(steps::directory(state_dir.display()));
 
+        // Check the token before the log is written, so that no restore is recorded for a state
+        // that this HSM cannot unlock.
         let (key, node) = self.check_token(chain)?;
         let undoes_hsm_change = self.check_anchor(chain, key)?;
         self.check_spare_anchors(chain)?;
@@ -205,6 +207,8 @@ impl RestoreRun<'_> {
         let accepts_older = self.request.later_changes == LaterChangesPolicy::Discard;
         match compare_anchor(self.request.hsm, chain, key)? {
             Ok(_) => Ok(false),
+            // Within one epoch only the HSMs have changed. A later epoch means a reshare, which has
+            // destroyed the backup's seal key.
             Err(AnchorError::RolledBack { token, disk }) if token == disk && accepts_older => {
                 Ok(true)
             }
@@ -366,6 +370,7 @@ impl RestoreRun<'_> {
         self.cleanup.add_log(to, &copied);
         copied.map_err(install_error)?;
 
+        // A truncated or forked log verifies on its own. Only checkpoints that were kept elsewhere expose it.
         let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup)];
         let empty_anchor = self.request.anchor_dir.filter(|_| anchored.is_none());
         if let Some(anchored) = anchored {
@@ -406,6 +411,8 @@ impl RestoreRun<'_> {
         let root = Hex(self.request.backup.root());
         let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
         let loses = in_log > generation || is_other;
+
+        // An older backup revives whatever was revoked since, so the operator must accept each loss knowingly.
         if loses && self.request.later_changes == LaterChangesPolicy::Keep {
             let message = format!(
                 "the backup is at generation {generation}, but the audit log is at {in_log}; these later changes \
@@ -456,6 +463,8 @@ impl RestoreRun<'_> {
         anchored: Option<Checkpoint>,
         seal_keys: RetiredSealKeys,
     ) -> Result<(RestoreReport, CeremonyStep)> {
+        // The new log commits to the later checkpoint, so that auditors learn how far the lost log
+        // is known to have reached.
         let last = anchored
             .filter(|anchored| anchored.head().size >= at_backup.head().size)
             .unwrap_or(at_backup);
@@ -689,6 +698,7 @@ pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<Stri
     let mut changes = Vec::new();
     let mut renumbered = false;
     auditor::show(log, &EntryFilter::default(), |entry| {
+        // A restore goes back to an earlier generation, so the changes after it can reuse numbers that the backup has.
         renumbered |= entry.event == Some(EventName::Restored) && entry.index >= since;
         let change = !entry.is_one_of(&[
             EventName::Start,

@@ -51,6 +51,8 @@ pub fn archive(
     progress: Option<&mut dyn FnMut(ReadProgress)>,
 ) -> Result<Vec<ArchivedShard>, ArchiveError> {
     let mut closed = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
+
+    // The last shard is still being written.
     closed.pop();
 
     let options = LogVerifyOptions {
@@ -60,6 +62,8 @@ pub fn archive(
     let mut is_whole_verified = false;
     if remove_before.is_some() && !closed.is_empty() {
         let report = verify(directory, key, options)?;
+
+        // Once a shard is removed, only the tiles can prove that its entries are in the log.
         if report.tiles.is_none() || report.underived_tile.is_some() {
             return Err(ArchiveError::NoTiles {
                 path: directory.to_owned(),
@@ -171,6 +175,7 @@ fn copy_to_archive(shard: &LogShard, to: &Path) -> Result<(PathBuf, bool), Archi
         };
     }
 
+    // Copy to a draft, so that an interrupted run leaves no partial shard under the final name.
     let draft = to.join(format!("{name}.new"));
     let copy = || match fs::remove_dir_all(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -222,6 +227,8 @@ fn compare(shard: &LogShard, destination: &Path) -> io::Result<ExistingDestinati
 
         let its = fs::metadata(&own)?;
         let theirs = other.metadata()?;
+
+        // Through a link, the shard would pass as its own copy, and removing it could lose the only one.
         if (its.dev(), its.ino()) == (theirs.dev(), theirs.ino()) {
             return Ok(ExistingDestination::Itself);
         }

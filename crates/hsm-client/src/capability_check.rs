@@ -370,6 +370,8 @@ impl HsmCapabilityReport {
         let label = KeyLabel::temporary()?;
         let done = work(label.as_str());
 
+        // Also after a failure, because the token may have created the key. A token that cannot destroy keys is
+        // unsuitable: a reshare must destroy the old seal key.
         if let Err(error) = client.destroy_key(label.as_str()) {
             self.findings.push(CapabilityFinding {
                 level: CapabilityVerdict::Fail,

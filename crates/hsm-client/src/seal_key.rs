@@ -36,6 +36,7 @@ impl SealKey<'_> {
             },
         };
 
+        // A token may create a key that it then refuses to use. Find that out before a manifest lists the key.
         SealKey {
             client,
             label,

@@ -175,6 +175,7 @@ impl FeldmanCommitments {
             several => several.combine().ok()?.0,
         });
 
+        // `vsss-rs` interpolates any points, so a wrong value gives a wrong secret and no error.
         let commitment = G1Projective::generator() * *secret;
         (commitment == self.verifiers[0].0).then(|| QuorumSecret::from_scalar(secret))
     }

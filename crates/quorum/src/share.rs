@@ -69,6 +69,8 @@ impl HolderShare {
     /// Encodes the share in 105 bytes plus the length of the name. The module documentation has the layout.
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let name = self.holder.as_str().as_bytes();
+
+        // Allocate once: a vector that grows leaves copies of the value behind.
         let mut out = Zeroizing::new(Vec::with_capacity(FIXED_BYTES + name.len()));
 
         out.extend_from_slice(MAGIC);
@@ -91,6 +93,7 @@ impl HolderShare {
     /// # Errors
     /// When they are not a complete, undamaged version 1 share.
     pub fn decode(bytes: &[u8]) -> Result<Self, ShareDecodeError> {
+        // Check these before the checksum, so that another kind of file, or a newer version, is not reported as damage.
         strip_magic_and_version(bytes)?;
 
         let length_error = ShareDecodeError::Length { have: bytes.len() };

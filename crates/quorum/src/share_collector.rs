@@ -280,6 +280,9 @@ impl ShareCollector {
         self.check_header(signer, &share.header())?;
 
         let index = share.index();
+
+        // Anybody can recompute a share's checksum. Only the commitments expose a forged value, and
+        // name who entered it.
         if !self.set.commitments().verifies(&share.value) {
             return Err(damaged(ShareDamage::Value));
         }
@@ -317,6 +320,7 @@ impl ShareCollector {
             return Err(header("holder"));
         }
 
+        // A holder who has obtained a colleague's share must not count twice towards M.
         if share.index != signer {
             return Err(ShareVerdict::WrongHolder {
                 belongs_to: share.holder.clone(),
@@ -333,6 +337,7 @@ impl ShareCollector {
         let mut others = self.other_sets.iter().filter(|_| ours);
         let kind = others.find_map(|(kind, id)| (*id == share.set_id).then_some(*kind));
 
+        // `other_sets` excludes this set, so another set of the same kind is one that this set has replaced.
         if kind == Some(self.kind) {
             return Err(ShareVerdict::StaleEpoch {
                 epoch: share.epoch,

@@ -165,6 +165,7 @@ impl PendingSplit {
             .round()
             .ok_or_else(|| SplitRefusal::new("complete", SplitRoundRequest::ROUNDS))?;
 
+        // The stored threshold share is all that the last two rounds need, so they work after a restart or an expiry.
         if let Some((served, share)) = local
             .threshold_shares()
             .find(|(_, share)| share.split == split)
@@ -180,6 +181,8 @@ impl PendingSplit {
         }
 
         local.check_new_order(order)?;
+
+        // The customer's signing key alone can only offer an order. Nothing is dealt or stored until an operator joins.
         let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == *order) else {
             if round != SplitRound::Open {
                 let reason = "it has not joined this split, or was locked or restarted since";
@@ -230,6 +233,8 @@ impl JoinedSplitState {
             .iter()
             .find(|opening| opening.authority == local.authority);
 
+        // A member's HPKE key is only in memory. Nobody could decrypt values that are dealt to an
+        // opening from before a restart.
         match own.is_some_and(|own| own.says == self.opening()) {
             true => Ok(hash),
             false => Err(local.refuse(
@@ -255,6 +260,7 @@ impl JoinedSplitState {
         })?;
         let openings = self.check_openings(local, request)?;
 
+        // The holders' consent covers one dealing. Other openings would send values to a second set of encryption keys.
         if let Some(dealing) = &self.dealing {
             return match dealing.openings == openings {
                 true => Ok(SplitAction::Reply(UnsignedMemberAnswer::Dealing(
@@ -266,6 +272,8 @@ impl JoinedSplitState {
                 )),
             };
         }
+
+        // Otherwise an operator with the customer's signing key could deal the key to D-TAs of their own.
         if local.consent != Some(split) {
             return Ok(SplitAction::Reply(UnsignedMemberAnswer::Waiting(
                 SplitWaitReason::Holders,
@@ -279,6 +287,9 @@ impl JoinedSplitState {
         let mut values = Vec::new();
         for (member, opening) in order.members.iter().zip(&request.openings) {
             let value = dealt.values[usize::from(member.number) - 1].to_be_bytes();
+
+            // `info` binds the value to this split, dealer and recipient, so that whoever relays it
+            // cannot reuse it elsewhere.
             let info = value_info(split, openings, local.authority, member.authority);
             let sealed =
                 hpke::seal(&opening.says.key.0, &info, value.as_slice(), &[]).ok_or_else(|| {
@@ -347,6 +358,9 @@ impl JoinedSplitState {
 
             let value =
                 value.and_then(|bytes| MasterSecret::from_be_bytes(bytes.first_chunk()?).ok());
+
+            // Feldman's check: a dishonest dealer could otherwise give this member a value that is
+            // not on its polynomial.
             let value = value.filter(|value| Some(value.commitment()) == polynomial.at(number));
             let reason = "the value that it dealt to this member does not fit its commitments";
             values.push(
@@ -475,6 +489,9 @@ impl LocalMemberState<'_> {
                 "the split proposal lists a different customer name for this D-TA",
             ));
         }
+
+        // The other members accept this D-TA's messages under any key in its entry. With a foreign key there, its owner
+        // could forge an opening and receive this member's threshold share.
         if !has_signer
             || !own
                 .node_keys
@@ -487,6 +504,8 @@ impl LocalMemberState<'_> {
             ));
         }
 
+        // An order from the future would stay valid for too long, and its threshold share would
+        // block every order until then.
         if order.created > self.now + MAX_CLOCK_SKEW_SECONDS {
             return Err(self.refuse(
                 "time",
@@ -496,6 +515,9 @@ impl LocalMemberState<'_> {
         if self.now >= order.expires {
             return Err(self.refuse("time", "the split proposal has expired"));
         }
+
+        // Finishing a split keeps the threshold share with the latest `created`, so an older order
+        // must not follow a newer one.
         if self
             .threshold_shares()
             .any(|(_, share)| share.created >= order.created)
@@ -526,6 +548,7 @@ impl LocalMemberState<'_> {
 
         match order.dealer(self.authority) {
             Some(dealer) => {
+                // Refuse a wrong key now, before any holder is asked to consent.
                 self.key_to_deal(order, dealer)?;
                 order.check_parties_consent(self.previous_order(order))
             }
@@ -594,6 +617,9 @@ impl LocalMemberState<'_> {
             }
             SplitRound::Keep => {
                 order.check_readies(transcript, &request.readies)?;
+
+                // This message lets every member wipe its old keys. Without a backup, one lost disk
+                // would then lose the threshold share.
                 match self.backup_generation >= Some(share.generation) {
                     true => UnsignedMemberAnswer::Kept(ShareBackedUpMessage {
                         transcript,
@@ -603,6 +629,9 @@ impl LocalMemberState<'_> {
                 }
             }
             SplitRound::Finish => {
+                // Wiping cannot be undone, so every member must have signed that a backup has its threshold share. The
+                // message must be recent, because its sender may since have dropped a share whose split seemed
+                // abandoned.
                 order.check_backed_up(transcript, &request.kepts, self.now)?;
                 let wipe = self.superseded_by(share);
                 if share.finished_at.is_none() || !wipe.is_empty() {

@@ -231,6 +231,7 @@ fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
         }
         written?;
 
+        // Only after a success, so that a run of failures never removes the last good backup.
         BackupSet::prune(&folder);
         Ok(set)
     })?;
@@ -406,6 +407,7 @@ fn copy_log(log: &Path, key: &VerifierKey, chain: &ManifestChain, folder: &Path)
             .with_remedy(remedy)
     })?;
 
+    // The earlier copy may be the only evidence of a log that was lost or rewritten.
     if mirrored == MirrorOutcome::Diverged {
         let old = folder
             .join(OLD_LOGS_DIR)
@@ -422,6 +424,8 @@ fn copy_log(log: &Path, key: &VerifierKey, chain: &ManifestChain, folder: &Path)
         print_wrapped("note: ", &note);
     }
 
+    // A rename cannot replace a directory that has files. In this order, a kill leaves a whole copy
+    // under one of the names.
     rename(&copy, &displaced)?;
     rename(&draft, &copy)?;
     remove(&displaced)
@@ -430,6 +434,7 @@ fn copy_log(log: &Path, key: &VerifierKey, chain: &ManifestChain, folder: &Path)
 /// Lets `group` read everything at or below `path`. A file of another owner is left unchanged, and the off-site copy
 /// then fails and names that file.
 fn grant_group_read(path: &Path, group: u32) {
+    // Changing a link's mode would change its target, which may be outside the folder.
     let Some(metadata) = path.symlink_metadata().ok().filter(|it| !it.is_symlink()) else {
         return;
     };

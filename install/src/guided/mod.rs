@@ -90,6 +90,9 @@ impl<'a> ArmourOutput<'a> {
             return false;
         };
         let document = self.kind.read(&text);
+
+        // Reading ignores text around the armour. Writing the document again shows whether the file
+        // has anything else to lose.
         document.is_ok_and(|document| self.kind.write(&document).as_bytes() == text.as_slice())
     }
 

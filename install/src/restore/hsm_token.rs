@@ -95,6 +95,8 @@ impl DtaRestore<'_> {
         let is_typed = given.is_none() && is_stale && !creates_token;
         if is_typed || given.is_some() {
             let pin = read_pin(given)?;
+
+            // A restore for practice, below another root, must not overwrite the live D-TA's PIN file.
             if !self.owns_pin_file(&file) {
                 file = instance.etc("pin");
                 keys.push(("pin_file", Some("pin".to_owned())));

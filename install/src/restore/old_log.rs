@@ -62,6 +62,9 @@ impl DtaRestore<'_> {
                 BackupStampFile::LastBackup.path(folder).exists() && real == log_copy_path(folder)
             })
         });
+
+        // Without an anchor, nothing shows that the folder's copy is complete. Continuing it could sign other entries
+        // in the place of lost ones, which customers would see as a fork.
         if is_in_a_folder && !self.flags.new_hsm && self.anchor_checkpoint().is_none() {
             let what = format!(
                 "{} ends at the time of the backup, and customers may have seen later entries",

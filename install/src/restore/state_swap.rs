@@ -53,6 +53,9 @@ impl StagingDirs {
                 move_into(&aside, &old)?;
                 replaced = Some(aside);
             }
+
+            // This rename records that the old files are gone. Otherwise a run after a kill would
+            // take new files for old ones.
             rename(&self.incoming, &self.arrived)?;
         }
 

@@ -118,6 +118,7 @@ impl CheckpointTracker {
             let _ = self.flush(&mut known);
         }
 
+        // A proven fork stops every request, also in other processes, until a person accepts the new log.
         let path = self.evidence.fork_path();
         if known.fork.is_some() || path.exists() {
             return Err(LogConsistencyError::Forked { path });
@@ -149,6 +150,9 @@ impl CheckpointTracker {
         }
 
         let mut known = self.lock_cache()?;
+
+        // Replies can arrive out of order, so a log is too short only against what was known before the request. That
+        // no longer applies if a person has accepted a new log since.
         let before = before.head.filter(|_| known.is_same_log(before));
         self.ensure_consistent(&shown, before, known.baseline().head)?;
 

@@ -47,6 +47,9 @@ impl OldLogArchive<'_> {
         low_level::create_directories(&draft, NewFileOwner::DirectoryOwner)?;
         for file in [&evidence.newest, &evidence.refused_path()] {
             let copy = draft.join(file.file_name().unwrap_or_default());
+
+            // After a killed run, the file may already have the new log's checkpoint, which must
+            // not replace the old one's copy.
             if let Some(text) = locked_file::read(file)?.filter(|_| !copy.exists()) {
                 locked.replace(&copy, &text)?;
             }
@@ -72,6 +75,8 @@ impl OldLogArchive<'_> {
         let Some(latest) = latest.filter(|note| Checkpoint::head_in(note).is_some()) else {
             return Ok(());
         };
+
+        // Check again under the lock, because another process may have put the file back.
         if evidence.newest.exists() || evidence.fork_path().exists() {
             return Ok(());
         }

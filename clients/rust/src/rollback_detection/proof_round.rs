@@ -68,6 +68,7 @@ where
         for head in heads {
             match valid_proof(head, &current, &proofs) {
                 Some(proof) if proof.root == head.root => extended.push(head),
+                // The signed log begins with another root at this size, so the D-TA has signed two histories.
                 Some(proof) => {
                     let current = current.clone();
                     let proof = proof.clone();

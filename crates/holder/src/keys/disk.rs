@@ -56,6 +56,8 @@ impl HolderSecrets {
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
         let secret = key_path(dir, self.name());
         let public = public_path(dir, self.name());
+
+        // Check this first, so that a conflict leaves no private key beside somebody else's public file.
         files::ensure_absent(&public)?;
 
         files::create(

@@ -41,6 +41,7 @@ pub(super) fn decrypt(
     let encrypted = STANDARD.decode(encrypted).map_err(|_| damaged())?;
     let plaintext = sharefile::decrypt_as(path, &encrypted, identity, holder)?;
 
+    // Anything else that was encrypted to this hardware key, such as a share, must not pass as the seed.
     let seed = plaintext.strip_prefix(LABEL).ok_or_else(damaged)?;
     Ok(Zeroizing::new(seed.try_into().map_err(|_| damaged())?))
 }

@@ -385,6 +385,8 @@ pub(super) fn decrypt(
     let path = || path.to_owned();
 
     let mut identity = age::scrypt::Identity::new(passphrase);
+
+    // The file sets its own scrypt cost, so a crafted one could exhaust the machine's memory.
     identity.set_max_work_factor(MAX_WORK_FACTOR);
     let reader = decryptor
         .decrypt(std::iter::once(&identity as &dyn age::Identity))
@@ -402,6 +404,7 @@ pub(super) fn decrypt(
             _ => HolderSecretsError::WrongPassphrase(path()),
         })?;
 
+    // Allocate once: a vector that grows leaves copies of the keys behind.
     let mut plaintext = Zeroizing::new(Vec::with_capacity(MAX_PLAINTEXT_LEN + 1));
     reader
         .take(MAX_PLAINTEXT_LEN as u64 + 1)

@@ -223,6 +223,7 @@ pub fn encrypt(encoded: &[u8], pin: &SharePin, cost: PinKdfCost) -> Result<Vec<u
     layer.extend_from_slice(&fresh);
     layer.extend_from_slice(&encoded[..encoded.len() - secret.len()]);
 
+    // Leave room for the tag: a vector that grows leaves a copy of the share's value behind.
     let mut encrypted = Zeroizing::new(Vec::with_capacity(secret.len() + CIPHERTEXT_BYTES));
     encrypted.extend_from_slice(secret);
     let (salt, nonce) = fresh.split_at(SALT_BYTES);
@@ -270,6 +271,8 @@ impl PinEncryptedShare {
             passes: word(5),
             lanes: prefix[9],
         };
+
+        // The layer sets its own cost, and nothing authenticates that until Argon2id has run.
         cost.params()?;
 
         let (header, ciphertext) = ShareHeader::decode_prefix(rest)?;

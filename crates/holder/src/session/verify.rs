@@ -129,6 +129,7 @@ pub fn verify_with_share(
     let header = share.share().header();
     let (verified, slot) = verify_for_signer(input.incoming_session(), holder, Some(&header))?;
 
+    // Check the share as the authority will, so that a damaged share, or somebody else's, never leaves this machine.
     match ShareCollector::new(input.chain).refusal_for(slot.index, share.encoded()) {
         Some(verdict) => Err(SessionRefusal::Share(verdict)),
         None => Ok(AnswerableSession {
@@ -151,6 +152,8 @@ pub fn verify_for_signer<'a>(
     share: Option<&ShareHeader>,
 ) -> Result<(VerifiedSession<'a>, &'a Holder), SessionRefusal> {
     let id = incoming.chain.authority_id();
+
+    // A fake D-TA can copy the roster, but not the genesis manifest that the share names.
     if let Some(share) = share.filter(|share| share.genesis != id) {
         return Err(SessionRefusal::OtherAuthority {
             share: share.genesis,
@@ -183,6 +186,8 @@ pub fn verify_for_signer<'a>(
         })?;
 
     if let Some(share) = share {
+        // The share must be of the current set. Only then does its set id vouch for the manifest
+        // that the authority sent.
         let checked = ShareCollector::new(incoming.chain).check_header(slot.index, share);
         checked.map_err(SessionRefusal::Share)?;
         verified.evidence = ChainEvidence::Share;
@@ -203,11 +208,14 @@ pub fn verify_session(
     let seen = incoming.checkpoint_file;
     check_document(&incoming)?;
     check_clock(&incoming.session.session, incoming.now)?;
+
+    // M dismissed holders can sign a second successor of their manifest. The set id pins the true one.
     chain.check_pinned()?;
 
     let id = chain.authority_id();
     let epoch = chain.current().unlock.epoch();
     let comparison = match seen.compare(id, epoch, chain.current().hash()) {
+        // A rolled-back disk, or a replayed manifest, would reinstate holders whom a reshare has removed.
         ManifestComparison::Older(seen) => {
             return Err(SessionRefusal::RolledBack { shown: epoch, seen });
         }
@@ -223,6 +231,7 @@ pub fn verify_session(
         good => good,
     };
 
+    // A chain that lacks the manifest which this holder saw last has been forked or rolled back.
     let before = match seen
         .manifest_of(id)
         .map(|hash| (hash, manifest_in(chain, hash)))
@@ -245,6 +254,7 @@ pub fn verify_session(
     };
     log_rollback::compare(expected, incoming.session.session.checkpoint)?;
 
+    // Otherwise the token of an HSM whose addition was signed, but aborted, could ask for shares.
     check_committed(chain)?;
 
     Ok(VerifiedSession {
@@ -297,6 +307,8 @@ fn check_document(incoming: &IncomingSession<'_>) -> Result<(), SessionRefusal> 
         return Err(SessionRefusal::NotOfThisManifest(what));
     }
 
+    // Without the node's signature, whoever relays the request could put in an HPKE key of their
+    // own, and get the share.
     manifest
         .node_keys
         .iter()
@@ -310,6 +322,7 @@ fn check_document(incoming: &IncomingSession<'_>) -> Result<(), SessionRefusal> 
         })
         .ok_or(SessionRefusal::NotSigned)?;
 
+    // A holder who means to take part in a drill must not unlock the D-TA instead.
     if session.purpose != incoming.purpose {
         return Err(SessionRefusal::Purpose {
             asked: session.purpose,
@@ -322,6 +335,8 @@ fn check_document(incoming: &IncomingSession<'_>) -> Result<(), SessionRefusal> 
 
 fn check_clock(session: &SessionDocument, now: Timestamp) -> Result<(), SessionRefusal> {
     let tolerance = CLOCK_TOLERANCE.as_secs();
+
+    // An old request can be replayed, and its signature still verifies.
     if now.unix_seconds() >= session.expires.unix_seconds().saturating_add(tolerance) {
         return Err(SessionRefusal::Expired {
             expires: session.expires,
@@ -329,6 +344,7 @@ fn check_clock(session: &SessionDocument, now: Timestamp) -> Result<(), SessionR
         });
     }
 
+    // A session that is dated ahead would stay valid for longer than its lifetime.
     if session.created.unix_seconds() > now.unix_seconds().saturating_add(tolerance) {
         return Err(SessionRefusal::FromTheFuture {
             created: session.created,

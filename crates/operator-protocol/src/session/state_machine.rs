@@ -192,6 +192,9 @@ impl QuorumSession {
     ) -> Result<SessionExtension, OpenSessionError<E>> {
         let mut session = self.document.session.clone();
         let end = session.expires.unix_seconds().saturating_add(by.as_secs());
+
+        // The limit counts from the session's creation, so that repeated extensions cannot keep
+        // shares in memory for ever.
         let lifetime = Duration::from_secs(end - session.created.unix_seconds());
         session.expires = Timestamp::from_unix_seconds(end)
             .filter(|_| lifetime <= MAX_LIFETIME)
@@ -249,11 +252,15 @@ impl QuorumSession {
             .holder(envelope.index)
             .filter(|holder| holder.name == envelope.holder)
             .ok_or(EnvelopeRefusal::UnknownSigner)?;
+
+        // An answer that was sent before an extension is bound to the document's earlier hash.
         let mut hashes = [&self.hash].into_iter().chain(&self.earlier_hashes);
         let hash = hashes
             .find(|hash| envelope.is_signed_by(&signer.sign_key, hash))
             .ok_or(EnvelopeRefusal::UnknownSigner)?;
 
+        // The limit keeps one holder from filling the log. A replay does not count, or whoever relays answers could use
+        // up that holder's limit.
         let checked = secrets.checked_answers.entry(signer.index).or_default();
         if checked.len() >= MAX_ANSWERS_PER_HOLDER && !checked.contains(&envelope.digest()) {
             return Err(EnvelopeRefusal::TooManyAnswers(signer.name.clone()));
@@ -357,6 +364,8 @@ fn sign_document<E: std::error::Error>(
     let bytes = session.signed_bytes();
     let signature = sign(&bytes).map_err(OpenSessionError::Sign)?;
 
+    // Holders would refuse a session that the manifest's node key has not signed, so report a wrong
+    // key before any is asked.
     let signature: Option<[u8; 64]> = chain
         .current()
         .node_keys

@@ -130,6 +130,7 @@ impl PartialPermitFile {
             .create(true)
             .truncate(false)
             .mode(0o600)
+            // A link that somebody has planted must not redirect the permits, or have another file truncated.
             .custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32)
             .open(path)
             .map_err(failed)?;
@@ -139,8 +140,12 @@ impl PartialPermitFile {
         }
 
         let length = file.metadata().map_err(failed)?.len();
+
+        // Allocate once: a vector that grows leaves copies of the permits behind.
         let mut text = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
         file.read_to_end(&mut text).map_err(failed)?;
+
+        // `--replace` discards only another list of permits. Any other file is refused below.
         if replace && PermitFileHeader::from_file(path).is_some_and(|earlier| earlier != *header) {
             text.clear();
         }

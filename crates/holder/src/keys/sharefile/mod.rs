@@ -289,6 +289,8 @@ fn plaintext(
     path: &Path,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     let encoded = share.encode();
+
+    // Allocate once: a vector that grows leaves copies of the share behind.
     let mut plaintext = Zeroizing::new(Vec::with_capacity(MAX_PLAINTEXT_LEN));
     match copy.pin {
         None => {
@@ -388,6 +390,7 @@ pub(crate) fn decrypt_with(
             },
         })?;
 
+    // Allocate once: a vector that grows leaves copies of the plaintext behind.
     let mut plaintext = Zeroizing::new(Vec::with_capacity(MAX_PLAINTEXT_LEN + 1));
     reader
         .take(MAX_PLAINTEXT_LEN as u64 + 1)

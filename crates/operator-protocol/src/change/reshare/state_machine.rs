@@ -160,6 +160,7 @@ impl ReshareStateMachine {
     ) -> Result<AcceptedHolderMessage, ReshareError> {
         let holder = find_holder(self.old_set(), envelope.index, &envelope.holder)?.clone();
 
+        // The envelope proves only that the holder has a share. This signature is the consent to the new manifest.
         let hash = self.manifest().hash();
         let is_valid = signature.index == holder.index
             && signature.name == holder.name
@@ -177,6 +178,7 @@ impl ReshareStateMachine {
 
         match self.session.accept(envelope, now)? {
             ShareVerdict::Accepted { .. } => {}
+            // A repeated consent is harmless, for example after a lost reply.
             ShareVerdict::Duplicate { of, .. } if of == holder.index => {}
             verdict => return Err(ReshareError::Share(verdict)),
         }
@@ -206,6 +208,7 @@ impl ReshareStateMachine {
             .ok_or(ReshareError::KeyNotNeeded(key.sign_key))?
             .clone();
 
+        // The new share is encrypted to this key. Without the signature, whoever relays it could substitute their own.
         if !signed.is_signed() {
             return Err(ReshareError::NotSigned(holder.name));
         }
@@ -287,6 +290,8 @@ impl ReshareStateMachine {
     ) -> Result<AcceptedHolderMessage, ReshareError> {
         self.check_proposal(&waiver.manifest)?;
         let absent = find_holder(&self.manifest().unlock, waiver.index, &waiver.holder)?.index;
+
+        // The authority runs no age plugin, so it cannot write this holder's share file. The share would be lost.
         if self
             .slot(SetKind::Unlock, absent)
             .is_some_and(NewShareSlot::needs_key)
@@ -294,6 +299,7 @@ impl ReshareStateMachine {
             return Err(HolderNotWaivable(waiver.holder.clone()).into());
         }
 
+        // Only old holders can waive. Otherwise the operator alone could commit a set whose holders lack their shares.
         let signer = self
             .old_set()
             .holder(waiver.signer)
@@ -301,6 +307,7 @@ impl ReshareStateMachine {
             .ok_or_else(|| ReshareError::NotSigned(waiver.holder.clone()))?
             .clone();
 
+        // Waivers are counted by signer, so that one holder cannot reach M by repeating a waiver.
         let signers = self.waivers.entry(absent).or_default();
         let is_new = signers.insert(signer.index, waiver.clone()).is_none();
         Ok(AcceptedHolderMessage {
@@ -369,6 +376,7 @@ impl ReshareStateMachine {
                 .saturating_sub(self.consents.len()),
             confirmations: unconfirmed.map(|holder| holder.name.clone()).collect(),
             domain: domain.map(|holder| holder.name.clone()).collect(),
+            // Waivers do not count here. With fewer than M confirmed shares, the new set might be unable to unlock.
             present: usize::from(set.threshold().m()).saturating_sub(self.confirmed.len()),
         };
 
@@ -403,6 +411,9 @@ impl ReshareStateMachine {
         let secret = self.combine_new_shares(&chain, SetKind::Unlock)?;
         if let (Some(_), Some(domain)) = (self.new_domain(), &self.manifest().domain) {
             let secret = self.combine_new_shares(&chain, SetKind::Domain)?;
+
+            // The master secrets are escrowed to the manifest's public key. If the shares give
+            // another key, no recovery works.
             if secret.domain_key(&domain.set.set_id()).public() != domain.public_key {
                 return Err(ReshareError::OtherDomainKey);
             }
