@@ -289,6 +289,9 @@ impl<'tx, 's> RecognisedDevice<'tx, 's> {
         let user = &self.user;
         let device = &self.device;
         flow.ensure_enabled_for(app, login)?;
+
+        // The caller chose the master key that recognised this device. A device of MIRACL's client signs nothing, and
+        // must not enter another flow.
         login
             .find_master_key(flow.master(login)?, device.master)
             .ok_or(LoginRefusal::Removed)?;
@@ -535,11 +538,14 @@ impl<'s> LoginContext<'s> {
         };
 
         let user = user_of(&found);
+
+        // Nothing else writes during an exclusive transaction, so the first result still holds.
         let is_exclusive = self.store.is_exclusive();
         if is_exclusive {
             return work(&UserLock { login: self, user }, found).map(Some);
         }
 
+        // Another request may have changed or ended the value before the lock was taken.
         self.with_user_lock(user, |locked| {
             find()?.map(|found| work(locked, found)).transpose()
         })
@@ -701,6 +707,7 @@ impl<'s> LoginContext<'s> {
         client: &'l RegisteredApp,
         resource: Option<&str>,
     ) -> Result<AdmittedService<'l, 's>> {
+        // A public application has no secret, so anybody could ask in its name (RFC 6749, section 4.4).
         if !client.client_credentials || client.public {
             return Err(OAuthErrorCode::GrantTypeOff
                 .because("this application does not have client_credentials"));
@@ -771,6 +778,7 @@ impl<'s> LoginContext<'s> {
         master: &'m LoginMasterKey,
         id: MasterId,
     ) -> Option<&'m LoginMasterKey> {
+        // The previous key is the PIN page's, so its devices must not pass for MIRACL's.
         let previous = self
             .previous_master()
             .filter(|_| master.id == self.settings.master.id);
@@ -796,6 +804,8 @@ impl<'s> LoginContext<'s> {
         id: UserId,
     ) -> Result<(User, DeviceRecord)> {
         let (device, user) = facts.device.zip(facts.user).ok_or(LoginRefusal::Removed)?;
+
+        // The caller names both the device and the user, and could pair its own device with somebody else's account.
         if user.id != id
             || device.user != id
             || self.find_master_key(master, device.master).is_none()
@@ -811,6 +821,7 @@ impl<'s> LoginContext<'s> {
             DeviceState::Active if self.was_revoked_before_moving(&device)? => {
                 LoginRefusal::Revoked
             }
+            // Only the first login completes an enrolment. Until then, the device ends with its invitation.
             DeviceState::Active
                 if device.last_login.is_none()
                     && self.invitation_claimed_by(&device, &user)?.is_none() =>
@@ -842,10 +853,13 @@ impl<'s> LoginContext<'s> {
     ) -> Result<bool> {
         Ok(match invited_by {
             InvitedBy::Operator => true,
+            // Without `mail_recovery`, access to a mailbox must not be enough to take over a user who has enrolled.
             InvitedBy::Mail => self.settings.mail_recovery || !self.store.has_enrolled(user.id)?,
+            // A new secret voids the invitations that a thief of the old one may have made.
             InvitedBy::App(id) => self.settings.app(id).is_some_and(|app| {
                 app.may_enrol && made_with.is_none_or(|secret| secret == self.secret_tag(app))
             }),
+            // A visitor asked for this email, so the rule for `Mail` applies as well as the member's.
             InvitedBy::Member {
                 channel: InvitationChannel::RequestedEmail,
                 ..
@@ -864,6 +878,7 @@ impl<'s> LoginContext<'s> {
                 });
                 reaches && self.store.find_user(*id)?.is_some_and(is_member)
             }
+            // A thief's code must stop working when the stolen device does.
             InvitedBy::Device(invited_by) => {
                 self.store.device(*invited_by)?.is_some_and(|device| {
                     let mut masters = [&self.settings.master]
@@ -894,6 +909,8 @@ impl<'s> LoginContext<'s> {
         let mut devices = self
             .store
             .devices_of(&Vec::from_iter(members.iter().map(|user| user.id)))?;
+
+        // A device that has never logged in has not finished enrolling.
         devices
             .retain(|one| one.last_login.is_some() && one.effective_state() == DeviceState::Active);
 

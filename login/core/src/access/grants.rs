@@ -182,6 +182,8 @@ impl LoginContext<'_> {
 
     pub(crate) fn find_access_token(&self, token: &str) -> Result<Option<AccessToken>> {
         let grant = self.store.grant_of_token(&self.hash_of_token(token))?;
+
+        // With refresh tokens, `expires` is the end of the chain, which can be long after the access token's.
         Ok(grant
             .filter(|grant| self.now < grant.token_until.unwrap_or(grant.expires))
             .map(AccessToken))
@@ -294,6 +296,7 @@ impl LoginContext<'_> {
     }
 
     pub(crate) fn hash_of_code(&self, code: &SecretText, purpose: CodePurpose) -> String {
+        // The hash covers the purpose, so that a one-time password, for example, cannot serve as an invitation.
         let purpose = serde_json::json!(purpose);
         let parts = [purpose.as_str().unwrap_or_default(), &code.normalised().0];
         self.settings.key.tag(MacLabel::Invitation, &parts)

@@ -79,6 +79,7 @@ impl LoginContext<'_> {
             return Ok(());
         }
 
+        // The gate refuses these tokens already, but would accept them again if the user rejoined the group.
         for app in &self.settings.apps {
             if app.admits(old) && !app.admits(new) {
                 self.store.end_access(new.id, &app.id)?;
@@ -130,6 +131,7 @@ impl LoginContext<'_> {
                     && !new.is_some_and(|new| flow.is_enabled_for(new, self))
             };
 
+            // A new secret ends the invitations too, because a thief of the old one may have made them.
             let keeps_its_invitations =
                 new.is_some_and(|new| new.may_enrol && new.secret_sha256 == old.secret_sha256);
             if old.may_enrol && !keeps_its_invitations {
@@ -164,6 +166,8 @@ impl LoginContext<'_> {
 
     /// After a reload: ends the invitations that the help desk could make `before`, and can make no more.
     pub fn apply_help_desk_change(&self, before: Option<&HelpDesk>) -> Result<()> {
+        // `is_code_valid` can accept a member's invitation without `[help_desk]`, so the removal of that table needs
+        // its own check.
         let is_gone = before.is_some() && self.settings.help_desk.is_none();
         for code in self.store.single_uses_by_members(None)? {
             self.with_user_lock(code.user, |_| {
@@ -194,6 +198,7 @@ impl LoginContext<'_> {
     /// Ends the access of those whom an application admitted `before`, and admits no more. That is everybody, if it is
     /// gone.
     pub fn apply_app_group_changes(&self, before: &[RegisteredApp]) -> Result<()> {
+        // An empty list of groups admits everybody, so a change to it shuts nobody out.
         let is_narrowed = |old: &&RegisteredApp| {
             self.settings
                 .app(&old.id)

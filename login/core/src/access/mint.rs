@@ -118,6 +118,8 @@ impl IssuedTokens {
         let login = api.recognised().login();
         let grant = &self.grant;
         let client = login.settings.app(&grant.authorization.client);
+
+        // With another device's admission, the token could carry one user's claims under another's grant.
         let (Some(client), Some(owner), true) =
             (client, &grant.token_hash, grant.device == api.device())
         else {
@@ -167,6 +169,7 @@ impl RecognisedDevice<'_, '_> {
         let store = &login.store;
         let settings = login.settings;
 
+        // The old cookie may have been copied, so it must not open the session that the new PIN continues.
         if let Some(sid) = sid {
             store.drop_cookie(user, sid)?;
         }
@@ -308,6 +311,8 @@ impl AdmittedDevice<'_, '_> {
         self.ensure_flow(&[authorization.flow()])?;
 
         let login = self.recognised().login();
+
+        // The code is for the application that the gate has checked, whichever one the caller named.
         authorization.client.clone_from(&self.app().id);
         self.bind_to_an_offer(&mut authorization);
         authorization.era = login.store.is_shared().then(|| login.era());
@@ -415,6 +420,7 @@ impl AdmittedDevice<'_, '_> {
                     (!wanted.is_empty()).then(|| kept.cloned().collect());
                 login.now
             }
+            // A retry keeps the time of the first answer, or each retry would prolong the retry window.
             (RefreshTokenStatus::Retried, Some(until)) => until - TOKEN_LIFETIME,
             _ => return Ok(None),
         };
@@ -457,6 +463,8 @@ impl AdmittedDevice<'_, '_> {
         let login = self.recognised().login();
         let app = self.app();
         let expires = issued_at + TOKEN_LIFETIME;
+
+        // The admission of one user, device or application must not redeem the grant of another.
         let owner = (grant.user, grant.device, &grant.authorization.client);
         if owner != (self.user().id, self.device(), &app.id) {
             return Err(admission_mismatch());
@@ -474,6 +482,8 @@ impl AdmittedDevice<'_, '_> {
 
         if let Some(secret) = refresh {
             let key = &login.settings.key;
+
+            // The lifetime counts from the PIN, so that refreshing cannot keep a chain alive for ever.
             let end = grant.began
                 + grant
                     .authorization
@@ -481,6 +491,7 @@ impl AdmittedDevice<'_, '_> {
             let next = SecretText(key.pack(MacLabel::Refresh, &(&grant.hash, secret), end));
             grant.refresh_hash = Some(login.hash_of_token(&next.0));
 
+            // An unused chain ends early, but its row must last as long as the access token.
             let unless_used = end.min(issued_at + login.settings.refresh_idle);
             (grant.token_until, grant.expires) = (Some(expires), unless_used.max(expires));
             let scopes = &grant.authorization.scopes;

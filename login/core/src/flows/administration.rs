@@ -145,6 +145,9 @@ impl LoginContext<'_> {
                 // Each of these can give somebody more. Leaving a group may uncover a later claim rule, or lift what an
                 // application denies that group. A removal frees the name.
                 member.ensure_may_grant()?;
+
+                // The administrator decided by what the page showed. The help desk may have given the user a device
+                // since.
                 seen.map_or(Ok(()), |seen| self.ensure_user_unchanged(user, seen))?;
 
                 let before = self.store.user(user)?;
@@ -152,6 +155,9 @@ impl LoginContext<'_> {
                 match request {
                     AdminUserRequest::Describe(new) => {
                         let after = self.update_user(user, &new.changes_to(&before))?;
+
+                        // The administrator may control the new address, so its power to invite must end with their
+                        // own.
                         if after.email != before.email {
                             self.attribute_address(member, &after)?;
                         }
@@ -159,6 +165,9 @@ impl LoginContext<'_> {
                     }
                     AdminUserRequest::Join(group) => {
                         let groups = std::slice::from_ref(group);
+
+                        // A member of the help desk who controls this user's device or address would gain the protected
+                        // group. A console that sends no `seen` has not warned of that.
                         if seen.is_none() && credentials.desk.promotion(&before, groups).is_some() {
                             self.ensure_nothing_through_help_desk(&before)?;
                         }
@@ -171,6 +180,9 @@ impl LoginContext<'_> {
                             &[],
                             std::slice::from_ref(group),
                         )?;
+
+                        // The administrator may have left a group that their own access depends on. The refusal rolls
+                        // that back.
                         member.ensure_not_locked_out(self).map(|()| after)
                     }
                     AdminUserRequest::Remove => {
@@ -197,6 +209,8 @@ impl LoginContext<'_> {
                 outcome.left += 1;
                 continue;
             }
+
+            // The administrator may lose their right while this loop runs.
             self.with_member(credentials, Some(user), |member| {
                 member.ensure_admin()?;
                 if self.has_unconfirmed_address(user)? {
@@ -245,6 +259,7 @@ impl LoginContext<'_> {
         seen: Option<&str>,
     ) -> Result<AppRequestOutcome> {
         self.atomically(|| {
+            // Another verifier may have changed the applications, so `known` may be out of date.
             let mut latest = known.clone();
             self.lock_apps()?;
             self.sync_apps(&mut latest, AppChange::None)?;
@@ -252,6 +267,9 @@ impl LoginContext<'_> {
             self.with_member(credentials, None, |member| {
                 member.ensure_admin()?;
                 let old = latest.apps().into_iter().find(|app| app.id == id);
+
+                // This version covers the secret, so a form that is sent twice cannot replace the secret that its first
+                // answer showed.
                 if old
                     .iter()
                     .zip(seen)
@@ -281,6 +299,8 @@ impl LoginContext<'_> {
         request: &AdminAppRequest,
     ) -> Result<AppRequestOutcome> {
         let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
+
+        // A change to the console's application could lock every administrator out.
         if id == credentials.desk.application {
             return Err(mistake(
                 "it is this console's own application, so only an operator can change it",
@@ -306,6 +326,7 @@ impl LoginContext<'_> {
                 ..RegisteredApp::default().with_patch(patch)?
             }),
             (_, None) => return Err(mistake("no application has this id")),
+            // A stale form would undo what somebody else has changed since.
             (AdminAppRequest::Change { seen, .. }, Some(old)) if *seen != old.version() => {
                 return Err(mistake(STALE_FORM_MESSAGE));
             }
@@ -330,6 +351,7 @@ impl LoginContext<'_> {
             ));
         }
 
+        // Only `NewSecret` and the addition of a confidential application have used the secret.
         let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
         Ok(AppRequestOutcome {
             secret: has_it.then_some(secret),

@@ -115,6 +115,7 @@ impl LoginContext<'_> {
         caller: &RegisteredApp,
         token: &ApiToken,
     ) -> Result<Option<Value>> {
+        // An API must learn nothing about a token that is meant for another (RFC 7662, section 4).
         let is_for_the_caller = |client: &&RegisteredApp| {
             let api = self.check_api_call(client, &token.aud);
             api.is_ok_and(|api| api.id == caller.id) && self.now < token.exp
@@ -124,6 +125,7 @@ impl LoginContext<'_> {
             return Ok(None);
         };
 
+        // The signature shows only that the token was issued. Its grant, or its service's secret, may have ended since.
         let claims = if token.is_service_token() {
             let holds = self.is_service_token_valid(client, token);
             holds.then(|| caller.api_claims_for_service(client, &token.scopes()))

@@ -115,6 +115,8 @@ impl LoginContext<'_> {
             .as_ref()
             .map_or((form, None), |(form, signing)| (form, signing.clone()));
 
+        // An unregistered address may be an attacker's. It gets no code, and no error either, which would make this an
+        // open redirector (RFC 6749, section 4.1.2.1).
         let redirect = form.get("redirect_uri").unwrap_or_default();
         if !app.is_registered_uri(&app.redirect, redirect) {
             self.record_integration_error(
@@ -232,6 +234,8 @@ impl LoginContext<'_> {
         packed: &str,
         browser: &BrowserCookies,
     ) -> Result<(&RegisteredApp, AuthorizationRequest)> {
+        // The MAC covers a browser's mark, so a request that leaks or is sent to a victim is useless in any other
+        // browser.
         let request: AuthorizationRequest = browser
             .marks
             .iter()
@@ -242,6 +246,7 @@ impl LoginContext<'_> {
             })
             .ok_or(LoginRefusal::StaleRequest)?;
 
+        // The request may be forged, or the settings may have changed since it was packed.
         let app = self
             .settings
             .app(&request.authorization.client)
@@ -281,9 +286,13 @@ impl LoginContext<'_> {
             }
             SignInEvidence::Session(sid) => self
                 .with_session(browser, |who, session| {
+                    // The evidence is about one session. The browser may have begun another since, even as another
+                    // user.
                     if session.sid != sid {
                         return Ok(None);
                     }
+
+                    // A replay would get a further code without the PIN that the request may demand.
                     self.store.consume_challenge(id, expires)?;
                     self.grant_in_session(session, &who.enter(app, AccessFlow::Code)?, &request)
                         .map(Some)
@@ -375,10 +384,12 @@ impl LoginContext<'_> {
             admitted => admitted,
         }?;
 
+        // The record's MAC is not enough: it may be forged, or the approval may have ended since the PIN.
         if !self.is_approved(&record, app)? {
             return Err(LoginRefusal::SignedOut.into());
         }
 
+        // Ending the approval's session uses the approval up, so one PIN gives one code.
         let sid = record.sid.unwrap_or_else(SessionId::new_standalone);
         self.store
             .end_sessions(SessionSelector::One(record.user, sid))?;
@@ -407,10 +418,15 @@ impl LoginContext<'_> {
         signing: Option<String>,
     ) -> Result<AuthorizationRequest> {
         form.ensure_no_duplicates()?;
+
+        // Anybody can write a link to `/authorize`, and could put their own text under this application's name.
         if form.get("authorization_details").is_some() && signing.is_none() {
             return Err(OAuthErrorCode::InvalidAuthorizationDetails
                 .because("send a text to be signed in a pushed authorization request, to /par"));
         }
+
+        // Ignoring these would silently drop what the application has put into them. OpenID Connect Core,
+        // section 3.1.2.6, has an error for each.
         for (name, error) in [
             ("request", OAuthErrorCode::RequestNotSupported),
             ("request_uri", OAuthErrorCode::RequestUriNotSupported),
@@ -446,6 +462,9 @@ impl LoginContext<'_> {
             ));
         }
 
+        // A public application has no secret, so only PKCE keeps a thief from redeeming its code. The method `plain`
+        // would put the code verifier into the request (RFC 7636, section 7.2). A SHA-256 hash has 43 characters in
+        // base64url.
         match (
             form.get("code_challenge"),
             form.get("code_challenge_method"),
@@ -509,6 +528,9 @@ impl LoginContext<'_> {
     ) -> Result<AuthorizationResponse> {
         let (prompt, max_age) = prompt_and_max_age(form)?;
         let is_silent = prompt.contains(&"none");
+
+        // A session cannot sign a text. Nor may it give a code silently to a program that only poses as a native
+        // application (RFC 8252, section 8.6).
         let needs_a_pin = request.signing.is_some()
             || app.can_be_impersonated(&request.authorization.redirect)
             || prompt.contains(&"login")
@@ -553,6 +575,8 @@ impl LoginContext<'_> {
 
 pub(super) fn prompt_and_max_age(form: &FormParams) -> Result<(Vec<&str>, Option<u64>)> {
     let prompt = form.get_list("prompt");
+
+    // `none` forbids the page that every other value asks for (OpenID Connect Core, section 3.1.2.1).
     if prompt.contains(&"none") && prompt.len() > 1 {
         return Err(invalid("prompt=none cannot be combined with other values"));
     }

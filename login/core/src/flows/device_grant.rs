@@ -39,6 +39,9 @@ impl LoginContext<'_> {
             via: Some(SessionlessApproval::Terminal),
             ..self.parse_api_request(app, form)?
         };
+
+        // Fix the offer now, so that the terminal gets what the page shows, and nothing that its application gains
+        // later.
         authorization.offer = Some(self.offer_to(app, &authorization));
 
         let screen =
@@ -128,6 +131,9 @@ impl LoginContext<'_> {
             .ensure_enabled_for(app, self)
             .or(Err(DEVICE_GRANT_DISABLED))?;
         let code = form.required("device_code", "device_code is missing")?;
+
+        // `Seconds::MIN` lets an expired code through, so that the terminal gets `expired_token` below. Another
+        // application's code counts as unknown.
         let (expires, (_, hash)) = self
             .era_key()
             .unpack_with_expiry::<(String, String)>(MacLabel::DeviceCode, code, Seconds::MIN)
@@ -148,6 +154,8 @@ impl LoginContext<'_> {
                 OAuthErrorCode::ExpiredToken.because("the code has expired; ask for a new one")
             }
         };
+
+        // A device code has no redirect URI and no PKCE challenge to check.
         self.spend_code(app, form, code, |_| Ok(()))?.ok_or(ended)
     }
 

@@ -130,6 +130,8 @@ impl LoginContext<'_> {
     ) -> Result<Option<Invitation>> {
         self.with_member(credentials, Some(user), |member| {
             let user = self.store.user(user)?;
+
+            // Otherwise a member could enrol a device of their own as an administrator or another protected user.
             member.ensure_may_manage(&user)?;
 
             match change {
@@ -152,6 +154,8 @@ impl LoginContext<'_> {
                 }
                 HelpDeskChange::Enable => {
                     member.ensure_may_grant()?;
+
+                    // The help desk may undo only what it did itself, so it cannot bring back a leaver.
                     if !member.is_admin() && !self.is_left_to_help_desk(&user)? {
                         return Err(Error::Mistake(format!(
                             "{} was disabled by an import, an administrator or an operator. Only an administrator \
@@ -163,6 +167,8 @@ impl LoginContext<'_> {
                 }
                 HelpDeskChange::ConfirmAddress(address) => {
                     member.ensure_may_grant()?;
+
+                    // The member vouches only for the address that the page showed.
                     if user.email.as_ref() != Some(address) {
                         return Err(Error::Mistake(format!(
                             "the email address of {} has changed in the meantime",
@@ -185,6 +191,8 @@ impl LoginContext<'_> {
                 }
             }
 
+            // An administrator may just have disabled their own account or revoked their own device. The refusal rolls
+            // that back.
             member.ensure_not_locked_out(self).map(|()| None)
         })
     }
@@ -202,10 +210,15 @@ impl LoginContext<'_> {
         work: impl FnOnce(&ConsoleMember<'_>) -> Result<T>,
     ) -> Result<T> {
         let find = || -> Result<_> {
+            // An approval for another screen or a terminal can be phished, so only a browser's own session counts. The
+            // lifetime runs from the PIN, so a new token does not prolong it.
             let token = self.find_access_token(&token.0)?.filter(|token| {
                 token.sid.is_browser_session() && self.now < token.began + CONSOLE_SESSION_LIFETIME
             });
             let token = token.ok_or(LoginRefusal::SignedOut)?;
+
+            // Every other application that a member signs in to has a token of theirs too, and must not give orders
+            // with it.
             match token.authorization.client == desk.application {
                 true => Ok(token),
                 false => Err(Error::Mistake(format!(
@@ -216,6 +229,7 @@ impl LoginContext<'_> {
         };
 
         self.with_user_locks(find()?.user, other, |locked: &UserLock<'_, '_>| {
+            // The token may have ended before the locks were taken.
             let token = find()?;
             work(&locked.admit_member(token.device, desk, token.began)?)
         })
@@ -238,6 +252,9 @@ impl LoginContext<'_> {
             if own.is_some_and(|own| own.name == name) {
                 return Ok(());
             }
+
+            // An application may go by the name or by the address, so neither may resemble another user's name or
+            // address.
             let taken = wanted
                 .iter()
                 .find(|(_, passes)| passes(name) || email.is_some_and(passes));

@@ -113,6 +113,7 @@ impl LoginContext<'_> {
 
             let mut voucher = None;
             if device.public_key.len() != BN254CX_KEY_LEN {
+                // A key that does not decode could never log in, so it must not claim the invitation.
                 device_key(&device)?;
                 // The token is single-use. The device claims a successor that nobody knows.
                 let claimed = owner.advance(
@@ -128,6 +129,7 @@ impl LoginContext<'_> {
                     self.now + MINUTE,
                 ));
             } else if code.purpose == CodePurpose::Activation {
+                // A registration token must not lead back to `FirstLogin`, or the enrolment could renew itself for ever.
                 owner.advance(&code, &as_code(&device), CodePurpose::FirstLogin, DAY)?;
             } else {
                 return Err(LoginRefusal::UnknownCode.into());
@@ -147,6 +149,8 @@ impl LoginContext<'_> {
             .unpack(MacLabel::Shares, voucher, self.now)
             .ok_or(LoginRefusal::Expired)?;
 
+        // With the shares, a thief of the device's token could find its PIN offline. So the voucher ends with the
+        // enrolment.
         match self
             .check_device(self.miracl_master()?, identity, user)?
             .1
@@ -185,6 +189,8 @@ impl LoginContext<'_> {
 
     /// Takes `V`, and returns the ticket for the verdict.
     pub fn miracl_pass2(&self, mpin_id: &Hex<32>, v: Vec<u8>) -> Result<Hash> {
+        // `V` is stored before it is decoded, so bound it. An uncompressed point of BLS12-381, the larger curve, has 97
+        // bytes.
         if v.len() > 97 {
             return Err(LoginRefusal::Malformed.into());
         }
@@ -291,6 +297,8 @@ impl LoginContext<'_> {
             Error::Mistake("hash must be at most 128 hexadecimal digits".to_owned())
         })?;
 
+        // The record that stops a replay is deleted after `expires`, so an older signature must be refused. The
+        // client's clock may be a minute ahead.
         let expires = Seconds::from(time) + SIGNATURE_LIFETIME;
         if !(Seconds::from(time) - MINUTE..expires).contains(&self.now) {
             return Err(Error::Mistake(
@@ -313,6 +321,7 @@ impl LoginContext<'_> {
         let attempt = PinAttempt {
             device: device.identity,
             user: user.id,
+            // A one-pass login has no challenge from the verifier, so `U` identifies a replay.
             challenge: base::sha256(&u.to_compressed()),
             expires,
             proof: KnowledgeProofStatus::NotNeeded,
@@ -346,6 +355,9 @@ impl LoginContext<'_> {
 
         self.with_user_lock(user, |locked| {
             let who = locked.recognise(self.miracl_master()?, identity)?;
+
+            // The token's MAC may be forged, so the device's approval must be in the database. Ending the approval
+            // makes the token single-use.
             self.find_approval(sid, identity, None)?
                 .ok_or(LoginRefusal::Expired)?;
             self.store.end_sessions(SessionSelector::One(user, sid))?;

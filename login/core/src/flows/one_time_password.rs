@@ -29,6 +29,8 @@ impl LoginContext<'_> {
 
         let open = || self.validate_code_of_user(name, password, CodePurpose::Password);
         self.with_code(open, |locked, ValidSingleUseCode { code, .. }| {
+            // The label names the password's application, so that a compromised application cannot use its users'
+            // passwords at another.
             let device = code.made_by.device();
             let device = device
                 .filter(|_| code.label.as_ref().is_none_or(|owner| *owner == app.id))
@@ -76,6 +78,8 @@ impl LoginContext<'_> {
                     .extend_pairs(fields)
                     .finish(),
             );
+
+            // A browser never sends the fragment, so the password stays out of access logs.
             to.redirect = Some(SecretText(format!("{form}#{}", fields.0)));
         }
 

@@ -78,6 +78,8 @@ impl LoginContext<'_> {
         described: &str,
     ) -> Result<(SecretText, SecretText)> {
         let (app, request) = self.unpack_request(packed, browser)?;
+
+        // An approval signs no text, so it must not finish a request that asks for a signature.
         if !AccessFlow::Phone.is_enabled_for(app, self) || request.signing.is_some() {
             return Err(LoginRefusal::NotFound.into());
         }
@@ -173,6 +175,8 @@ impl LoginContext<'_> {
     ) -> Result<Option<SecretText>> {
         let (pending, mut screen, app) = self.find_unapproved_screen(code)?;
         let admitted = who.enter(app, screen.flow())?;
+
+        // The user or the application may have lost the API since `check_approval`.
         if let Some(api) = self.api_of(&screen, app)? {
             self.check_admission(admitted.device(), admitted.user().id, api, AccessFlow::Api)?;
         }
@@ -189,6 +193,8 @@ impl LoginContext<'_> {
             self.record_approval(&admitted)?,
             self.hash_of_digits(&pending, &digits),
         ));
+
+        // Another phone may have approved since the row was read, and its approval must not be replaced.
         if !self
             .store
             .update_pending(&pending, json!(screen).to_string())?
@@ -209,6 +215,8 @@ impl LoginContext<'_> {
         code: &SecretText,
         digits: &SecretText,
     ) -> Result<String> {
+        // Only the browser that asked for the code may enter the digits. Somebody who has seen both must not use them
+        // for a request of their own.
         self.unpack_request(packed, browser)?;
         let (pending, mut screen, app) = self.find_screen(code)?;
         if !self
@@ -219,6 +227,8 @@ impl LoginContext<'_> {
         }
 
         let (record, wanted) = screen.approved.clone().ok_or(LoginRefusal::NotApproved)?;
+
+        // The update fails if the row has changed, so parallel guesses cannot share one attempt.
         screen.tries += 1;
         if screen.tries > MAX_ATTEMPTS
             || !self.is_approved(&record, app)?
@@ -232,6 +242,7 @@ impl LoginContext<'_> {
         let is_right = constant_time_eq(&wanted, &self.hash_of_digits(&pending, digits));
         match MAX_ATTEMPTS - screen.tries {
             left @ 1.. if !is_right => Err(LoginRefusal::WrongDigits { left }.into()),
+            // The row is taken before `is_right` is read, so the last wrong guess ends the code too.
             _ if self.store.take_pending(&pending.hash)? && is_right => Ok(self.pack_onward(
                 packed,
                 &SignInEvidence::Once(record, SessionlessApproval::Phone),

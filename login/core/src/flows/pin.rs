@@ -83,6 +83,8 @@ impl LoginContext<'_> {
         browser: &BrowserCookies,
     ) -> Result<LoginChallenge> {
         let (user, device) = self.check_named_device(&self.settings.master, &begin.device)?;
+
+        // A permit counts only on its own day, or a revoked device could go on using its last one.
         if begin.day.is_some_and(|day| day != self.today()) {
             return Err(LoginRefusal::Expired.into());
         }
@@ -127,10 +129,14 @@ impl LoginContext<'_> {
             &pending.y,
             &finish.v,
         );
+
+        // Without the signature, whoever knew a device's name could spend its attempts and lock it.
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| LoginRefusal::BadSignature)?;
 
+        // `begin_login` has checked this too, but the login id may be forged, or the purpose may have become impossible
+        // since.
         self.check_purpose(&pending, browser)?;
 
         let master = self
@@ -155,6 +161,7 @@ impl LoginContext<'_> {
             displaces: self.cookie_session(browser)?.map(|session| session.user),
         };
 
+        // Without a valid proof of `x`, an attacker could test the PIN of a stolen token through a device of their own.
         if !finish.proof.is_none_or(is_valid) {
             return self.refuse_before_pairing(
                 &attempt,
@@ -205,6 +212,8 @@ impl LoginContext<'_> {
                 Ok(pending)
             }
             Some(_) => Err(LoginRefusal::BadSignature.into()),
+            // A verifier of 0.6.0 omits `mpin_id`. Once none is running, a forger must not skip the check by omitting
+            // it.
             None if self.another_verifier_trusts_macs()? => Ok(pending),
             None => Err(LoginRefusal::Expired.into()),
         }

@@ -34,9 +34,12 @@ impl LoginContext<'_> {
                 request: Some(request),
             } => {
                 let (_, request) = self.unpack_request(request, browser)?;
+
+                // A plain sign-in must not finish a request that asks for a signature.
                 unless(request.signing.is_none()).and(request.ensure_user(login.user))
             }
             PinPurpose::Remove { devices, .. } => {
+                // `fulfil_purpose` removes devices by identity alone, so this check protects other users' devices.
                 let own = self.store.devices_of(&[login.user])?;
                 unless(
                     devices
@@ -44,6 +47,7 @@ impl LoginContext<'_> {
                         .all(|one| own.iter().any(|device| device.identity == *one)),
                 )
             }
+            // Only a device under the previous master key has a key to move to.
             PinPurpose::Move => unless(login.master != self.settings.master.id),
             PinPurpose::Renew => unless(!self.was_renewed(login.identity)?),
             PinPurpose::GetPassword { application, state } => {

@@ -48,8 +48,14 @@ impl LoginContext<'_> {
 
         let code = SecretText::random_long();
         let content = form.encoded_for(&app.id, &PARAMETERS);
+
+        // The hash covers the application's id, so no other application can use this `request_uri` (RFC 9126,
+        // section 2.2).
         let hash = self.era_key().tag(MacLabel::Pushed, &[&app.id, &code.0]);
         let signing = parse_authorization_detail(form)?.map(|_| hash.clone());
+
+        // Run the checks of `/authorize` now, so that the application learns of a mistake before it sends the browser
+        // (RFC 9126, section 2.1).
         self.check_request(form, app, redirect, signing.clone())?;
         prompt_and_max_age(form)?;
 
@@ -58,6 +64,7 @@ impl LoginContext<'_> {
                 return Err(OAuthErrorCode::UnauthorizedClient
                     .because("this application does not have may_sign"));
             }
+            // Without a nonce, an earlier signature of the same text would pass for a new one.
             Some(_) if form.get("nonce").is_none() => {
                 return Err(invalid("a signature needs a nonce"));
             }
@@ -68,6 +75,8 @@ impl LoginContext<'_> {
             _ => {}
         }
 
+        // Anybody can push under a public application's id. A quota for the application would let one stranger shut all
+        // its users out.
         let network = self.network();
         let quota = match app.public {
             true => quotas::pushed_unauthenticated(&network),
@@ -98,6 +107,7 @@ impl LoginContext<'_> {
         let form = self.pushed_form(&hash)?;
         match parse_authorization_detail(&form)? {
             Some(_) => Ok(Some((form, Some(hash)))),
+            // Taking the row keeps a `request_uri` from being replayed (RFC 9126, section 4).
             None if self.store.take_pending(&hash)? => Ok(Some((form, None))),
             None => Err(LoginRefusal::StaleRequest.into()),
         }

@@ -40,6 +40,8 @@ impl LoginContext<'_> {
         request: &AuthorizationRequest,
     ) -> Result<DeviceSignatureClaims> {
         let form = self.pushed_form(request.signing.as_ref().ok_or(LoginRefusal::Malformed)?)?;
+
+        // The application may have lost `may_sign` since it pushed the request.
         let mut signers = self.apps_with(AccessFlow::Sign);
         let may_sign = signers.any(|app| app.id == request.authorization.client);
 
@@ -87,6 +89,7 @@ impl LoginContext<'_> {
         let [detail] = self.claims_to_sign(&request)?.authorization_details;
         let admitted = who.enter(app, AccessFlow::Sign)?;
 
+        // Of two signatures that race for one request, only the one that takes the row counts.
         if !self
             .store
             .take_pending(&request.signing.unwrap_or_default())?

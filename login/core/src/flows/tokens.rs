@@ -43,18 +43,22 @@ impl LoginContext<'_> {
             body.get("access_token"),
         ) {
             (None, None) => return Err(OAuthErrorCode::NoToken.because("no access token was sent")),
+            // A request must not send a token in both ways (RFC 6750, section 2).
             (header, field) => header.xor(field).ok_or(INVALID_ACCESS_TOKEN)?,
         };
 
         let token = self.find_access_token(token)?.ok_or(INVALID_ACCESS_TOKEN)?;
         let app = self.settings.app(&token.authorization.client);
         let app = app.ok_or(INVALID_ACCESS_TOKEN)?;
+
+        // An unexpired token is not enough: its user or device may have lost access since.
         let user = self.check_admission(token.device, token.user, app, AccessFlow::Code);
         let user = none_if_refused(user)?.ok_or(INVALID_ACCESS_TOKEN)?;
 
         let asked = &token.authorization;
         let mut claims = app.claims(&user, asked.scopes_of_token());
         // A single claim needs no scope, but the application must be allowed the scope that has it.
+        // A refresh that has narrowed the scopes gets no single claims.
         let is_whole = asked.scopes_of_token() == asked.scopes;
         for name in asked.claims.iter().filter(|_| is_whole) {
             if let Some(value) = app.claims(&user, &SCOPES.map(str::to_owned)).get(name) {
@@ -69,6 +73,9 @@ impl LoginContext<'_> {
     /// application's token counts as unknown, so that the caller does not learn whether it is good.
     pub fn revoke_token(&self, app: &RegisteredApp, form: &FormParams) -> Result<()> {
         let token = form.required("token", "token is missing")?;
+
+        // Nothing is stored for a service's token, so a success would falsely say that it has ended (RFC 7009,
+        // section 2.2.1).
         if self
             .verify_api_token(token)
             .is_some_and(|token| token.is_service_token() && token.client_id == app.id)
@@ -112,6 +119,7 @@ impl LoginContext<'_> {
     ) -> Result<Option<IssuedTokens>> {
         let redeem = |locked: &UserLock<'_, '_>,
                       (facts, code): (DeviceFacts, AuthorizationCode)| {
+            // An application must not redeem a code that was issued to another (RFC 6749, section 4.1.3).
             let is_open = code.is_redeemable(self) && code.authorization.client == app.id;
             let admitted = match check(&code) {
                 Ok(()) if is_open => {
@@ -125,6 +133,8 @@ impl LoginContext<'_> {
                 |admitted| Ok((admitted, self.admit_at_api(locked, app, &code, form)?));
             match admitted.and_then(with_audience) {
                 Ok((admitted, api)) => admitted.exchange_code(code)?.for_audience(api, &[]).map(Ok),
+                // If the code has come a second time, this also ends the tokens of its first use, which may have been a
+                // thief's (RFC 6749, section 4.1.2).
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
@@ -133,6 +143,7 @@ impl LoginContext<'_> {
             return Ok(None);
         };
         let redeemed = self.with_user_lock(found.user, |locked| {
+            // Of two requests that race with one code, the second must see that it is used.
             let again = self.reload_code(&found)?;
             again.map(|again| redeem(locked, again)).transpose()
         })?;
@@ -141,6 +152,8 @@ impl LoginContext<'_> {
 
     fn refresh(&self, app: &RegisteredApp, form: &FormParams) -> Result<IssuedTokens> {
         let token = form.required("refresh_token", "refresh_token is missing")?;
+
+        // Another application must be able neither to use the chain nor to end it (RFC 6749, section 6).
         let found = self
             .find_refresh_chain(token)?
             .filter(|chain| chain.authorization.client == app.id);
@@ -165,6 +178,8 @@ impl LoginContext<'_> {
             let hash = chain.hash.clone();
             let wanted = form.get_list("scope");
             let Some(issued) = admitted.refresh_tokens(chain, &wanted)? else {
+                // The token is spent, so it has been copied. The verifier cannot tell the thief from the owner, and
+                // ends the chain for both (RFC 9700, section 4.14.2).
                 self.store.end_grant(&hash)?;
                 admitted.record_event(LoginEventKind::TokenReused)?;
                 return Ok(Err(INVALID_REFRESH_TOKEN));
@@ -181,6 +196,8 @@ fn check_binding(form: &FormParams, code: &AuthorizationCode) -> Result<()> {
             .because("redirect_uri does not match the one the code was issued for"));
     }
 
+    // The comparison also refuses a code verifier for a code without a challenge, which stops a PKCE downgrade
+    // (RFC 9700, section 4.8). The lengths are those of RFC 7636, section 4.1.
     let verifier = form.get("code_verifier");
     if verifier.is_some_and(|text| !(43..=128).contains(&text.len()))
         || verifier.map(|text| BASE64_URL_SAFE_NO_PAD.encode(base::sha256(text.as_bytes()).0))

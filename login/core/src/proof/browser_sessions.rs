@@ -134,6 +134,7 @@ impl LoginContext<'_> {
         };
 
         self.with_user_lock(found.user, |locked| {
+            // A logout may have ended the session before the lock was taken.
             let again = self.store.facts_for_session(&found)?;
             let Some((facts, session)) = again.filter(|(_, session)| self.is_unexpired(session))
             else {
@@ -181,6 +182,7 @@ impl LoginContext<'_> {
             return Ok(Some(CookieSession { user, sid, device }));
         }
 
+        // The sweep may have deleted the row while applications still have the session's tokens.
         let Some(SessionCookieContents { user, sid, .. }) = self.unpack_cookie(browser) else {
             return Ok(None);
         };

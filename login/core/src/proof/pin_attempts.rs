@@ -106,11 +106,14 @@ impl LoginContext<'_> {
             refund_guard = Some(self.store.refund_guard(refund));
             Ok(left)
         });
+
+        // After a refusal the attempt is certainly not recorded, so no refund is due.
         if let (Err(Error::Refused(_)), Some(refund_guard)) = (&spent, &mut refund_guard) {
             refund_guard.disarm();
         }
 
         match spent {
+            // The refusal was rolled back, so its event and the use of the challenge need a new transaction.
             Err(Error::Refused(LoginRefusal::ProofRequired)) => self.refuse_before_pairing(
                 &attempt,
                 LoginRefusal::ProofRequired,
@@ -201,9 +204,14 @@ impl LoginContext<'_> {
             self.store
                 .facts_for_attempt(attempt.device, attempt.user, &monthly_quota, self.now)?;
         let (_, before) = self.check_facts(master, facts, attempt.user)?;
+
+        // A replayed answer would log in again if its PIN was correct, and use up the owner's attempts if it was wrong.
         self.store
             .consume_challenge(attempt.challenge, attempt.expires)?;
 
+        // Without a proof of `x`, the attempt may test the PIN of somebody else's stolen token, and so avoid that
+        // device's lock. Only a device that has never sent a proof may omit it, and its user has a quota of such
+        // attempts.
         if attempt.proof == KnowledgeProofStatus::Missing {
             if self.settings.require_proof
                 || before.proves
@@ -218,11 +226,16 @@ impl LoginContext<'_> {
             )?;
         }
 
+        // Each login resets the wrong PINs in a row, so only the monthly quota stops a thief who guesses between the
+        // owner's logins.
         let left = MAX_WRONG_IN_A_ROW
             .saturating_sub(before.wrong_in_a_row)
             .min(left_this_month)
             .checked_sub(1)
             .ok_or(LoginRefusal::Locked)?;
+
+        // The last attempt locks the device before the pairing, so that a crash cannot leave it open. The refund of a
+        // correct PIN unlocks it.
         let after = DeviceRecord {
             wrong_in_a_row: before.wrong_in_a_row + 1,
             state: if left == 0 {
@@ -319,6 +332,8 @@ impl LoginContext<'_> {
         let (mut facts, has_notices) =
             self.store
                 .facts_for_correct_pin(refund.device, refund.user, self.midnight())?;
+
+        // The refund comes first: this very attempt may have locked the device, and the gate would refuse it.
         let before = facts.device.take().ok_or(LoginRefusal::Removed)?;
         facts.device = Some(self.refund(refund, &before)?);
 
