@@ -33,6 +33,7 @@ impl Controller {
         controller: &mut ControllerState,
         operator: OperatorIdentity,
     ) -> Result<HsmOwnershipReclaimReply, Problem> {
+        // A reclaim overwrites the anchors and checkpoints that reveal a rollback, so a listed operator is not enough.
         if !is_root(operator) {
             let problem = Problem::new(ProblemType::NotPermitted, "only root may reclaim the HSMs");
             return Err(with_remedy(problem, Some("run it as root")));
@@ -51,6 +52,8 @@ impl Controller {
         let shared = &self.shared;
         let chain = controller.state.chain();
         let tokens = ReclaimableTokens::identify(&shared.owner, &shared.other_hsms, chain)?;
+
+        // Log and sign first, so that the tokens' new checkpoint covers an entry that the other machine lacks.
         self.log(tokens.event(operator))?;
         shared.checkpointer.ensure_log_signed()?;
 
@@ -86,6 +89,7 @@ pub fn reclaim_stopped(
     );
     let (log, recovered) = opened.map_err(AuthorityStartError::from)?;
 
+    // A reclaim overwrites the tokens' anchors, so only the log is left to reveal a rolled-back state.
     compare_registry(&mut state, &recovered)?;
     ensure_manifest_not_rolled_back(chain, &recovered)?;
     if log.pending_restore(&recovered)?.is_some() {
@@ -101,6 +105,9 @@ pub fn reclaim_stopped(
     let others = OtherHsms::new(&config.other_hsm_sockets);
     let tokens =
         ReclaimableTokens::identify(&owner, &others, chain).map_err(AuthorityStartError::from)?;
+
+    // If the other machine has reshared, this state no longer opens, and a reclaim would lock out the only state that
+    // does.
     let in_use = &tokens.identified[0];
     decrypt_stored_wrap(in_use.client(), in_use.serial(), &state).map_err(decryption_failure)?;
 
@@ -149,6 +156,7 @@ impl ReclaimableTokens {
             }
         }
 
+        // Read what the tokens hold now, and not what a library has cached.
         for token in &identified {
             token.client().refresh()?;
         }

@@ -62,6 +62,8 @@ fn initialise(config: &Config, pin: &HsmPin) -> Result<(), Box<dyn std::error::E
 
     let module = Pkcs11::new(&config.module)?;
     module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))?;
+
+    // Never initialise a slot of a real HSM because a configuration names the wrong module.
     if module.get_library_info()?.manufacturer_id() != "SoftHSM" {
         return Err("it is not SoftHSM2".into());
     }
@@ -75,6 +77,7 @@ fn initialise(config: &Config, pin: &HsmPin) -> Result<(), Box<dyn std::error::E
             continue;
         }
 
+        // An interrupted run may have left the token without a user PIN. An existing user PIN is never reset.
         if !(token.token_initialized() && token.user_pin_initialized()) {
             let session = module.open_rw_session(slot)?;
             session.login(UserType::So, Some(&so_pin))?;

@@ -59,6 +59,9 @@ impl HsmPinSource {
                     path: PathBuf::from(self.to_string()),
                     problem: problem.to_owned(),
                 };
+
+                // A path could lead out of systemd's directory, to a file that would get the laxer check of
+                // permissions.
                 if name.contains('/') {
                     return Err(refuse("must name a credential without any directory"));
                 }
@@ -143,6 +146,7 @@ fn read_pin(path: &Path, access: PinFileAccess) -> Result<HsmPin, HsmError> {
         return Err(refuse("is not a regular file".to_owned()));
     }
 
+    // Any other owner could read the PIN or replace it, whatever the file's mode.
     let own = rustix::process::geteuid().as_raw();
     if metadata.uid() != own && metadata.uid() != 0 {
         return Err(refuse(format!(
@@ -172,6 +176,7 @@ fn read_pin(path: &Path, access: PinFileAccess) -> Result<HsmPin, HsmError> {
         )));
     }
 
+    // Allocate once: a growing buffer would leave unwiped copies of the PIN behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_PIN_BYTES as usize + 1));
     (&mut file)
         .take(MAX_PIN_BYTES)

@@ -62,6 +62,8 @@ impl FastPathClient {
             {
                 deliver.await;
             }
+
+            // Dropping the senders fails the waiting requests at once, instead of at their timeout.
             *lock(&waiting) = None;
         });
 
@@ -79,6 +81,7 @@ impl FastPathClient {
         let (head, body) = request.into_parts();
         let start = Bytes::copy_from_slice(head.uri.path_and_query()?.as_str().as_bytes());
 
+        // Reserve first, so that a request that is cancelled while it waits leaves no entry in `callers`.
         let room = self.requests.reserve().await.ok()?;
         let (caller, answer) = oneshot::channel();
         let id = lock(&self.waiting).as_mut().map(|open| {

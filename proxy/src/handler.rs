@@ -136,6 +136,7 @@ impl RequestHandler for ProxyHandler {
         mut request: Request<Incoming>,
         peer: &ConnectedPeer,
     ) -> Response<ProxyReplyBody> {
+        // Replace any id that the caller has sent, so that a caller cannot choose what the logs show.
         let id = self.counters.access.new_id();
         request.headers_mut().insert(REQUEST_ID, id.clone());
 
@@ -253,6 +254,8 @@ impl ProxyHandler {
             .map_err(|_| {
                 Problem::new(ProblemType::Malformed, "the body did not arrive in time")
             })??;
+
+        // The signature was verified before the body arrived, and covers only the digest that the head claims.
         if let AdmittedCredential::Signature(signed) = admitted {
             signed.check_body(&body)?;
         }
@@ -290,6 +293,7 @@ impl ProxyHandler {
             };
         }
 
+        // Verifying costs CPU time, so senders take turns, and a flood of forged signatures cannot starve the others.
         let turn = peer.reservation.turn().await;
         let verified = if ticket {
             self.verify_ticket(head, registry)

@@ -253,12 +253,15 @@ pub(crate) fn connect(
                 true = moved => AuthorityLinkError::Moved,
             };
 
+            // Without a connection, the proxy hears of no revoked key, so it must not keep the old snapshot.
             let was = views.send_replace(Arc::new(AuthorityView::Unreachable));
             if !matches!(*was, AuthorityView::Unreachable) {
                 (last_reason, pause) = (String::new(), MIN_RETRY_PAUSE);
             }
 
             let reason = error_chain(&error);
+
+            // Retries are frequent, so log a reason only when it changes.
             if reason != last_reason {
                 tracing::warn!(authority = %target.route, "no authority: {reason}");
                 last_reason = reason;
@@ -371,6 +374,7 @@ async fn read_snapshot_stream(
             );
         }
 
+        // A line that never ends must not use up the proxy's memory.
         if buffer.len() > MAX_SNAPSHOT {
             return Err(AuthorityLinkError::TooLong);
         }

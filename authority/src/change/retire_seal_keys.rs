@@ -38,6 +38,8 @@ impl Controller {
     pub(crate) fn retire_keys(&self, controller: &mut ControllerState) -> KeyRetirementOutcome {
         let mut retired = KeyRetirementOutcome::default();
         controller.next_retirement = None;
+
+        // After a failed commit, either epoch may be on the disk, so neither epoch's key may be destroyed.
         match controller.ensure_manifest_settled() {
             Ok(()) => self.retire_each(controller, &mut retired),
             Err(problem) => retired.failures.push(problem),
@@ -160,6 +162,8 @@ impl Controller {
             advanced?;
             let to_destroy = self.shared.status.keys_pending_destruction();
             for key in superseded_keys(state.chain(), current) {
+                // A pending key may be gone already, if a crash came before its entry was signed. It must still be
+                // logged.
                 if to_destroy.iter().any(|member| member.key == *key)
                     || token.has_seal_key(&key.key_label)?
                 {
@@ -175,10 +179,13 @@ impl Controller {
             (noted, _) => noted,
         };
         let Some(label) = pending else { return Ok(()) };
+
+        // Anybody with the HSM's PIN can forge the note, and could name the node key in it.
         if !label.as_str().starts_with(SEAL_KEY_PREFIX) {
             return Err(HsmTokenError::NoSealKey(label).into());
         }
 
+        // After a committed reshare, the note names the key that is now in force.
         if label != current.key_label {
             retire(&label, "uncommitted")?;
         }

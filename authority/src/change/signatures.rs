@@ -97,6 +97,7 @@ impl HolderSigningSession {
             return Err(with_remedy(problem, Some(remedy)));
         }
 
+        // The name goes into the log, so it must be that of the holder whose key has signed.
         let is_valid = self.set.holder(signature.index).is_some_and(|holder| {
             holder.name == signature.name
                 && holder

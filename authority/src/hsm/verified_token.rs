@@ -122,6 +122,7 @@ impl<'a> VerifiedToken<'a> {
         serial: Name,
         anchor: AnchorCheck,
     ) -> Result<Self, HsmTokenError> {
+        // Anybody with a copy of the disk can start a sealed authority, so it must not change a token.
         if !owner.may_write() {
             return Err(HsmTokenError::Sealed);
         }
@@ -144,6 +145,9 @@ impl<'a> VerifiedToken<'a> {
     ) -> Result<Self, HsmTokenError> {
         let client = connection.client();
         client.refresh()?;
+
+        // A current HSM may answer on this socket under another serial number. Its live keys have the labels that an
+        // addition destroys as leftovers.
         if let Some(member) = current_member(client, chain)? {
             return Err(HsmTokenError::IsMember(member.key.hsm));
         }
@@ -196,6 +200,8 @@ impl<'a> VerifiedToken<'a> {
         }
 
         self.client().destroy_key(label.as_str())?;
+
+        // The caller logs the key as destroyed, so do not rely on the token's report of success.
         if label.as_str().starts_with(SEAL_KEY_PREFIX) && self.has_seal_key(label)? {
             return Err(HsmTokenError::NotDestroyed(label.clone()));
         }
@@ -243,6 +249,8 @@ impl<'a> VerifiedToken<'a> {
         authority: AuthorityId,
     ) -> Result<HsmCheckpointStatus, HsmError> {
         let label = checkpoint_label(&authority);
+
+        // Carry over the token's `begun_anew`, or a machine whose log began later would ignore this checkpoint.
         let earlier = read_object(self.client(), &label)?;
         let hsm_checkpoint = self.owner.log.hsm_checkpoint_after(earlier.as_slice());
 

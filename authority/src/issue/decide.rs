@@ -201,6 +201,8 @@ pub(crate) struct AuthenticatedRequest<'a> {
 impl<'a> AuthenticatedRequest<'a> {
     fn decide(&mut self) -> Result<RequestDecision, Problem> {
         self.check_ticket_grant()?;
+
+        // Burn the nonce first, so that a request that is refused below cannot be replayed once it would pass.
         if let Some(decision) = self.burn_nonce()? {
             return Ok(decision);
         }
@@ -294,6 +296,8 @@ impl<'a> AuthenticatedRequest<'a> {
             ticket: tag.as_ref().map(|Hex(tag)| tag),
             customer: Some(self.caller.customer.id.as_str()),
         };
+
+        // A request is accepted for this long after it expires, so its nonce must be kept as long.
         let deadline = expires.saturating_add(SKEW_SECONDS);
 
         let replayed = || {
@@ -314,6 +318,7 @@ impl<'a> AuthenticatedRequest<'a> {
         match replay.burn(nonce_use, deadline, self.incoming.now) {
             NonceBurnOutcome::Fresh | NonceBurnOutcome::Repeated => Ok(None),
             NonceBurnOutcome::Replayed => Err(replayed()),
+            // Only the first replay is logged, so that one captured request cannot fill the log.
             NonceBurnOutcome::ReplayedAgain => {
                 Ok(Some(RequestDecision::Unauthenticated(replayed())))
             }
@@ -549,6 +554,7 @@ impl<'a> AuthenticatedRequest<'a> {
             return RequestDecision::Failed(problem);
         }
 
+        // A customer that floods the service with bad requests must not make the log grow without limit.
         let limited = problem.kind() == ProblemType::RateLimited;
         let rates = &self.decision_state.rates;
         let customer = &self.caller.customer.id;
@@ -617,6 +623,8 @@ impl VerifiedCredential {
 
         let ticket = verify_ticket(&parts, &expected, |keyid, issuer| {
             let caller = keyring.caller(keyid)?;
+
+            // One customer's key must not sign a ticket in another customer's name.
             let own = caller.customer.id.as_str() == issuer;
             own.then(|| keyring.verifying_key(keyid, incoming.now).cloned())?
         })?;

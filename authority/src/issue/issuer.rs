@@ -241,6 +241,8 @@ impl ShareIssuer {
                     all_fit &= restore_nonce(&mut lock(&self.decision_state.replay), burnt_nonce);
                 }
             })?;
+
+        // Rewinding the cache without one of these nonces would let its request be replayed.
         if !all_fit {
             return Err("the nonces do not all fit in the nonce cache".into());
         }
@@ -265,6 +267,7 @@ impl ShareIssuer {
     /// # Errors
     /// `malformed` for unknown problem types.
     pub(crate) fn add_refusal_report(&self, report: RefusalReport) -> Result<(), Problem> {
+        // The names go into the audit log, where a compromised proxy must not write text of its own.
         let unknown = |name: &&String| ProblemType::from_name(name).is_none();
         if let Some(name) = report.counts.keys().find(unknown) {
             let detail = format!("{name:?} is not a problem type");
@@ -312,6 +315,8 @@ impl ShareIssuer {
             .requests
             .try_reserve(party.clone(), 1)
             .map_err(overloaded)?;
+
+        // Without a time limit, a sender that never finishes its body would keep the slot.
         let body = tokio::time::timeout(BODY_TIMEOUT, read_body(body, call.body_limit()))
             .await
             .map_err(|_| {
@@ -368,6 +373,8 @@ impl ShareIssuer {
     ) -> Result<BufferedResponse, Problem> {
         let controller = Arc::clone(&self.components.controller);
         let request = late_refusal::from_change_request(&approved.signed);
+
+        // Block permits at once, so that none is issued while the revocation waits for the controller.
         let pending = controller.block_permits(&approved)?;
         let deadline = Instant::now() + CHANGE_TIMEOUT;
 
@@ -672,6 +679,8 @@ impl ShareIssuer {
             });
 
             Ok(with_reservation(reservation, async move {
+                // The reply is already signed, but must not leave before its entry is durable. Otherwise a crash could
+                // leave an issued share unlogged.
                 if let Some(durable) = durable {
                     durable.await.map_err(audit_unavailable)?;
                 }

@@ -71,6 +71,8 @@ impl ApprovedPermitRequest {
             let detail = "the signing key was revoked or has expired";
             Problem::new(ProblemType::UnknownKey, detail)
         };
+
+        // Check again: the key, the customer or the policy may have changed since the request was approved.
         let keyid = &self.logged.keyid;
         keyring.verifying_key(keyid, now).ok_or_else(gone)?;
         let caller = keyring.caller(keyid).ok_or_else(gone)?;

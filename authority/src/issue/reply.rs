@@ -114,6 +114,8 @@ impl UnsignedReply {
             created: request.now,
             checkpoint: checkpoint.note(),
         };
+
+        // Without this binding, a proxy could answer one request with the signed reply to another.
         let binding = RequestBinding {
             method: request.head.method.as_str(),
             path: request.head.uri.path(),

@@ -46,6 +46,7 @@ pub(crate) fn find_revocation(
     (identity, digests): (IdentityHex, &IdentityDigests),
     request: &TimePermitRequest,
 ) -> Result<Option<RevokedIdentity>, Problem> {
+    // Also count revocations that a restore has recovered from the log, and those that still wait for the controller.
     let revoked = keyring.revocations.revoked_from(customer, &digests.point);
     let recovered =
         restored_revocations::revoked_from(&keyring.revocations, customer, &digests.tag);
@@ -127,6 +128,7 @@ impl AuthenticatedRequest<'_> {
 
     /// Decides a request to lift a revocation.
     pub(crate) fn lift(&mut self) -> Result<RequestDecision, Problem> {
+        // Lifting has its own role, so that a stolen key that may revoke cannot undo revocations.
         self.require_role(&[SigningKeyRole::Lift])?;
         let request = LiftRevocationRequest::parse(self.incoming.body)?;
         self.charge(RateLimitKind::Revocations, 1)?;
@@ -162,6 +164,7 @@ impl AuthenticatedRequest<'_> {
     }
 
     fn revocation_request(&self, hex: IdentityHex, action: RevocationAction) -> RevocationRequest {
+        // Cover every suite, so that a master key of another suite gives the identity no permits either.
         let points = Suite::ALL.map(|suite| IdentityPoint::hash(suite, &mpin_identity(hex)));
         RevocationRequest {
             customer: self.caller.customer.id.clone(),

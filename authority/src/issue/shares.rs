@@ -59,6 +59,7 @@ impl IssuanceContext<'_> {
         };
         let body = self.encrypt_if_requested(request.recipient.as_ref(), reply.to_json())?;
 
+        // Log nothing derived from the share: with its hash, the thief of a device token could test PINs offline.
         let event = AuditEvent::ClientShare {
             request: self.logged,
             identity: tag,
@@ -93,6 +94,8 @@ impl IssuanceContext<'_> {
         revoked: Vec<RevokedIdentity>,
     ) -> Result<IssuedReply, Problem> {
         let suite = self.master.suite;
+
+        // Drop revoked identities before any multiplication, so that their permits are never computed.
         let is_allowed = |id: &IdentityHex| !revoked.iter().any(|one| one.identity == *id);
         let asked: Vec<_> = request
             .permits_of(chunk)
@@ -106,6 +109,8 @@ impl IssuanceContext<'_> {
             .collect();
 
         let secret = self.master.secret.to_secret();
+
+        // If every identity of the chunk is revoked, there is nothing to prove.
         let (shares, proof) = match request.proof && !asked.is_empty() {
             true => self.issue_with_proof(|version, context| {
                 secret.proven_time_permits(&points, version, context)
@@ -133,6 +138,7 @@ impl IssuanceContext<'_> {
         };
         let body = self.encrypt_if_requested(request.recipient.as_ref(), content.to_json())?;
 
+        // The log gets keyed tags and never identities, so that a reader without the log key cannot test for a user.
         let (identities, left_out): (Vec<_>, Vec<_>) = request
             .identities_of(chunk)
             .iter()

@@ -71,6 +71,8 @@ impl Controller {
         operator: OperatorIdentity,
     ) -> Result<OperatorReplyBody, Problem> {
         controller.phase.ensure_unlocked()?;
+
+        // A new change would overwrite the events of an earlier one that are still waiting to be logged.
         self.finish_unlogged_change(controller)?;
 
         let author = |name: &str| -> Result<ChangeAuthor, Problem> {
@@ -127,6 +129,7 @@ impl Controller {
             _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
         };
 
+        // Events that are still waiting mean that the change is on the disk, although the operation has failed.
         done.map_err(|problem| match controller.unlogged.is_empty() {
             true => problem,
             false => unlogged_change_problem(&problem),
@@ -273,6 +276,8 @@ impl Controller {
                 .signing_key(&keyid)
                 .map(|key| key.customer.clone())
         })?;
+
+        // The registry revokes by key id alone, so a wrong id would revoke another customer's key.
         if owner.as_ref() != Some(&author.customer) {
             let detail = format!("customer {} has no signing key {keyid}", author.customer);
             return Err(Problem::new(ProblemType::NotFound, detail));

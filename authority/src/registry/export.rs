@@ -22,6 +22,8 @@ impl Controller {
         operator: OperatorIdentity,
     ) -> Result<BackupReply, Problem> {
         controller.phase.ensure_unlocked()?;
+
+        // The backup must not contain a change that the log lacks.
         self.finish_unlogged_change(controller)?;
 
         let key = &controller.phase.ensure_unlocked()?.key;

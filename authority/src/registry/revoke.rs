@@ -122,6 +122,7 @@ impl Controller {
         self.check_files(&mut controller)?;
         ensure_not_expired(request)?;
 
+        // An earlier write has failed, so the revocations in memory may differ from those on the disk.
         if controller.revocations_stale {
             let found = load_revocations(&controller)?;
             self.serve_revocations(&mut controller, found);
@@ -292,6 +293,7 @@ impl Controller {
         step: &RevocationStep,
         error: StateError,
     ) -> Result<CommittedRegistryChange, Problem> {
+        // Set first, so that the next request reads the disk again if this read fails too.
         controller.revocations_stale = true;
         let mut found = load_revocations(controller)?;
         let generation = controller.state.generation().map_err(state_problem)?;

@@ -224,6 +224,7 @@ impl Controller {
 
         let subject = SigningSubject {
             purpose: SPLIT_CONSENT_PURPOSE,
+            // The hash covers the session and the members, so a consent cannot be reused later or for other recipients.
             hash: consent_hash(&session.document().session, order, members),
             occasion: "session",
             document: "joined split",

@@ -58,6 +58,8 @@ impl Controller {
             let known = registry.customer(customer);
             let known =
                 known.ok_or_else(|| change_problem(RegistryChangeError::UnknownCustomer { id }))?;
+
+            // A split must not bring in a suite that the holders' manifest or the customer's policy forbids.
             let is_allowed = |suite: &Suite| {
                 chain.current().allows_suite(suite.as_str())
                     && known.policy.allows_suite(mpin_suite(*suite))

@@ -185,6 +185,7 @@ impl Controller {
             return Err(with_remedy(problem, Some(remedy)));
         }
 
+        // Refuse a wrong HSM or a rolled-back disk before any holder releases a share.
         let token = &self.shared.token;
         token.compare(chain).map_err(|error| error.problem())?;
         let shares = self.begin_collecting(controller, SessionPurpose::Drill, lifetime)?;
@@ -325,6 +326,8 @@ impl Controller {
         let report = &signed.report;
         let now = unix_seconds();
         let held = report.time.unix_seconds();
+
+        // A report with a future date could be recorded again and again, each time as a new drill.
         if held > now.saturating_add(CLOCK_TOLERANCE) {
             let problem = conflict(format!(
                 "the drill is dated {}, which is in the future",
@@ -333,6 +336,8 @@ impl Controller {
             let remedy = "record the report after that time, or set the offline machine's clock and repeat the drill";
             return Err(with_remedy(problem, Some(remedy)));
         }
+
+        // An old report stays validly signed, and must not be recorded again as a new drill.
         let set_id = report.domain_set.to_string();
         if self.shared.status.last_drill(&set_id) >= Some(held) {
             return Err(conflict(
@@ -340,6 +345,7 @@ impl Controller {
             ));
         }
 
+        // A sealed authority has no verified registry to compare the report with.
         self.shared
             .vault
             .with(|keyring| check_reported_keys(report, keyring.registry()))

@@ -69,6 +69,7 @@ impl Controller {
         }
         let lifetime = self.session_lifetime(minutes)?;
 
+        // Refuse a rolled-back disk before any holder releases a share for it.
         let token = &self.shared.token;
         token
             .compare(controller.state.chain())
@@ -173,6 +174,7 @@ impl Controller {
             controller.recovered = None;
         }
 
+        // Nothing is issued until a checkpoint covers the unlock, because unsigned entries can be cut off unnoticed.
         let logged = self
             .log_unlock(controller, &keyring)
             .and_then(|()| self.recover_lost_revocations(controller, &key, &mut keyring))
@@ -394,6 +396,8 @@ fn generate_response_key(
         .map_err(|_| CertificateError::Signature)?;
 
     let certificate = statement.certify(&signature);
+
+    // Fail the unlock now if the HSM's signature is wrong, because clients would reject every reply.
     certificate.verify(&authority, &VerifyingKey::from_raw(node.public_key())?)?;
     Ok(ResponseKey { key, certificate })
 }

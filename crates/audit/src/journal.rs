@@ -140,6 +140,8 @@ impl JournalFile {
         let Ok(found) = fs::symlink_metadata(&self.path) else {
             return false;
         };
+
+        // Do not read and hash a rejected file again until it changes.
         let stamp = Some((found.ino(), found.ctime(), found.ctime_nsec()));
         if found.len() != self.length || self.refused == stamp {
             return false;
@@ -172,10 +174,13 @@ impl JournalFile {
         while let JournalItem::Entry(entry) = reader.read_next()? {
             read.push(entry.bytes);
         }
+
+        // A file of the right length may still hold other entries, which the log's checkpoints would contradict.
         if read != *tree {
             return Err("it contains different entries".into());
         }
 
+        // Whoever put the file back may not have synced it, and its entries count as durable from here on.
         file.sync_all()?;
         low_level::sync_parent(&self.path)?;
 

@@ -369,6 +369,7 @@ impl AuditLog {
 
         while !is_covered() {
             match self.files.try_lock() {
+                // Another caller may have made the checkpoint just before this one got the lock.
                 Ok(_) if is_covered() => return Ok(()),
                 Ok(mut files) => return self.sign_and_store(&mut files, sign).map(drop),
                 Err(TryLockError::Poisoned(files)) => {
@@ -394,6 +395,8 @@ impl AuditLog {
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
+        // Anybody who can write the disk may have appended the entries that were unsigned at start-up. Mark them first,
+        // or this signature would vouch for them.
         self.report_unsigned()
             .map_err(CheckpointError::MarkUnsigned)?;
 
@@ -740,6 +743,7 @@ impl AuditLog {
         let shard = closing.store(&self.directory, &checkpoint)?;
         let next = create_next_journal(&self.directory, closing, &tree, time, &checkpoint)?;
 
+        // A writer that has stopped waiting appends to the old journal again, so replacing it would lose entries.
         if !gate.close() {
             // If this fails, the next rotation clears the leftovers.
             discard(&shard).map_err(ShardRotationError::io(&shard))?;
@@ -945,6 +949,7 @@ fn create_next_journal(
     tree.push(&entry);
 
     let write = || {
+        // Remove and create, so that a symbolic link in the draft's place is never written through.
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

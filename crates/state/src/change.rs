@@ -88,6 +88,7 @@ impl StateDir {
         key: &SealingKey,
         new: NewCustomer,
     ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
+        // A new secret must not be stored only in a database that may no longer unlock or be backed up.
         self.ensure_undamaged()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.get(&new.id).copied();
@@ -467,6 +468,7 @@ pub(crate) fn build_master_key(
         None => (None, MasterSecret::random().map_err(|_| SealError::Random)?),
     };
 
+    // The proof is bound to this D-TA, customer and version, so that nobody can present it for another key.
     let context = KeyContext {
         authority: sealing.context().authority.as_bytes(),
         customer: customer.as_str(),

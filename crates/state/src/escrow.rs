@@ -175,6 +175,7 @@ pub fn decrypt_escrow(
             what: subject.name(),
         })?;
 
+    // Anybody can encrypt to the recovery quorum's public key, so an escrow that opens may still be forged.
     if secret.commitment().to_compressed() != master.commitment {
         return Err(SealError::OtherCommitment {
             what: subject.name(),

@@ -106,6 +106,7 @@ pub fn unwrap_k_hsm(
         .map_err(|_| HsmUnwrapError::WrongKey)?;
     let k_hsm = HsmSecret(Zeroizing::new(*bytes));
 
+    // A successful decryption is not enough: anybody can encrypt a key of their own to an RSA seal key.
     let found = k_hsm.check_value(&context.set_id, context.epoch);
     if bool::from(found.as_bytes().ct_eq(check_value.as_bytes())) {
         Ok(k_hsm)
@@ -143,6 +144,7 @@ fn wrap_aad(key: &HsmKey, context: &SealContext) -> Vec<u8> {
     aad.extend_from_slice(context.set_id.as_bytes());
     aad.extend_from_slice(&context.epoch.to_be_bytes());
 
+    // The length prefixes keep two different pairs of serial number and label from giving the same AAD.
     for text in [key.hsm.as_str(), key.key_label.as_str()] {
         let length = u16::try_from(text.len()).expect("names have at most 64 bytes");
         aad.extend_from_slice(&length.to_be_bytes());

@@ -17,6 +17,8 @@ impl MemoryLockedKey {
     /// Locks a page and lets `fill` write the key.
     pub(crate) fn new(fill: impl FnOnce(&mut [u8; 32])) -> Result<Self, LockMemoryError> {
         let page = region::page::size();
+
+        // Two pages always contain one whole, aligned page.
         let memory = vec![0; 2 * page];
         let offset = memory.as_ptr().align_offset(page);
         let lock = region::lock(memory[offset..].as_ptr(), page)

@@ -42,6 +42,7 @@ fn grow(free: &mut Vec<&'static LockedSecretSlot>, count: usize) -> Result<(), L
     let mut outcome = Ok(());
     for page in new_pages(count - free.len(), region::page::size()) {
         match region::lock(page.as_ptr(), size_of_val(page)) {
+            // Dropping the guard would unlock the page.
             Ok(guard) => std::mem::forget(guard),
             Err(error) => {
                 LOCK_FAILURE.get_or_init(|| error.to_string());

@@ -82,6 +82,8 @@ impl StateDir {
         self.check_sealing_key(key)?;
         let mut chain = self.chain().clone();
         chain.append(manifest)?;
+
+        // With a key or wraps of another manifest, the next unlock could not open the new state.
         check_sealing_key(&chain, next_key.unwrap_or(key))?;
         check_wraps(&chain, &wraps)?;
         let resealer = next_key.map(|to| self.prepare_resealer(&chain, key, to));
@@ -91,6 +93,8 @@ impl StateDir {
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
+
+        // Check every row first. Otherwise a row that was edited on the disk would get a valid MAC below.
         let stored = self
             .cache
             .read_checked(&transaction, &RegistryMacKey::new(key))?;
@@ -183,6 +187,7 @@ impl StateDir {
             return Ok(());
         }
 
+        // A failed commit may have left its transaction in the write-ahead log, where the next start would find it.
         let doubt = |reason: String| StateError::InDoubt { reason };
         self.truncate_wal()
             .map_err(|error| doubt(error.to_string()))?;

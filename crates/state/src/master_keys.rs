@@ -74,6 +74,8 @@ impl StateDir {
         self.change_registry(key, |registry, writes| {
             let customer = find_customer(registry, id)?;
             let last = registry.master_keys_of(id).last().map(|last| last.version);
+
+            // A restored registry may lack keys that customers still pin, so their versions must not be reused.
             let version = version_after(last.max(highest_used), id)?;
             let suite = suite
                 .or(registry.served_keys_of(id).last().map(|live| live.suite))
@@ -129,6 +131,9 @@ impl StateDir {
                         .is_some_and(|key| key.number() == version.number())
             };
             let mut parts = registry.served_keys_of(id).filter_map(|key| key.part);
+
+            // A group may depend on a threshold share. Until a split is finished, the customer may still use the key
+            // that it replaces.
             if found.part.is_some() || parts.any(|part| replaces_it(&part)) {
                 let id = id.clone();
                 return Err(RegistryChangeError::NeededByGroup { id, version });

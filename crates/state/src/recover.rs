@@ -68,6 +68,9 @@ impl StateBackup {
         let backup_key = BackupKey::from_bytes(backup_key);
         let registry = self.registry()?;
         let secrets = open_masters(&registry, |master| decrypt_escrow(key, authority, master))?;
+
+        // Anybody can escrow a backup key of their own. The MAC key also depends on the master secrets, so a forger
+        // cannot combine the real keys with forged rows.
         self.check_mac(&backup_key, &secrets)?;
 
         let log_key =
@@ -120,6 +123,8 @@ impl StateDir {
         chain.append(manifest)?;
         let current = chain.current();
         let before = backup.chain().current();
+
+        // The old escrows are kept, so the new manifest must not name another recovery quorum.
         if current.authorised_by != Some(SetKind::Domain) || current.domain != before.domain {
             return Err(StateError::NotARecovery);
         }

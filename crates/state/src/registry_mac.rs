@@ -181,9 +181,12 @@ impl RegistryMacKey {
                     });
                 }
             }
+
+            // Valid row MACs do not reveal a row that was removed, or replaced with its older version.
             self.check_table(table, stored)?;
         }
 
+        // Valid table MACs do not reveal a whole table that was copied from an older generation.
         let generation = stored.generation;
         if !macs_match(&self.root_mac(generation, &stored.rows), &stored.root) {
             return Err(generation_mismatch(generation));
@@ -291,6 +294,7 @@ impl RegistryMacKey {
         let mut mac =
             Hmac::<Sha256>::new_from_slice(&*self.0).expect("HMAC takes a key of any length");
         for field in [label.as_bytes()].into_iter().chain(fields) {
+            // The length prefix stops an attacker from moving bytes between a row's key and its body.
             let length = u64::try_from(field.len()).expect("lengths fit into 64 bits");
             mac.update(&length.to_be_bytes());
             mac.update(field);

@@ -304,6 +304,7 @@ impl StateDir {
         let macs = RegistryMacKey::new(key);
         let row_key = format!("{}/{}", step.customer, hex::encode(step.identity));
 
+        // XOR is its own inverse, so this takes the old row out of the set hash.
         let mut hash = step.hash;
         if let Some(before) = &step.before {
             macs.toggle(
@@ -318,6 +319,8 @@ impl StateDir {
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
+
+        // The new root covers the stored MACs of the other tables, so they must be authentic and current.
         let table_macs = registry_mac::StoredTableMacs::read(&transaction)?;
         macs.check_table_macs(&table_macs, &step.hash)?;
         self.cache.check_root(&table_macs.root)?;
@@ -330,6 +333,8 @@ impl StateDir {
                 &body,
             );
             hash.increment();
+
+            // The limit keeps a backup within one file. Changing an existing revocation adds no row.
             if step.before.is_none() && hash.count() > RevocationSet::MAX_TOTAL {
                 return Err(RegistryChangeError::TooManyRevocations);
             }
@@ -351,6 +356,8 @@ impl StateDir {
         let after = macs.store_table_macs(&transaction, table_macs, generation, &hash)?;
         write_session(&transaction, &macs, self.session, &after)?;
 
+        // A commit that reports a failure may still have happened. With a stale root in memory, the next change would
+        // mistake the disk for a replaced one.
         let commit = transaction.commit();
         if commit.is_ok() || is_committed(&self.db, &after) {
             self.cache.record_revocation(generation, after);

@@ -107,6 +107,7 @@ impl SealingKey {
             return Err(SealError::Wiped { what: what() });
         };
 
+        // The AAD covers the header, so a ciphertext that was copied from another customer's row does not open.
         let bytes = open(self.key.bytes(), &self.master_aad(&key.header()), sealed)
             .ok_or_else(|| SealError::DoesNotOpen { what: what() })?;
         let bytes: Option<&[u8; 32]> = bytes.as_slice().try_into().ok();
@@ -114,6 +115,7 @@ impl SealingKey {
             .and_then(|bytes| <MasterSecret>::from_be_bytes(bytes).ok())
             .ok_or_else(|| SealError::DoesNotOpen { what: what() })?;
 
+        // Customers pin the commitment, and would reject every share of any other secret.
         if secret.commitment().to_compressed() != key.commitment {
             return Err(SealError::OtherCommitment { what: what() });
         }

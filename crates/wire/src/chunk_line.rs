@@ -84,6 +84,8 @@ impl ChunkLine {
         };
 
         let json = to_secret_json(&line);
+
+        // Pushing onto `json` could reallocate it, and leave an unwiped copy of the shares behind.
         let mut line = Zeroizing::new(Vec::with_capacity(json.len() + 1));
         line.extend_from_slice(&json);
         line.push(b'\n');
@@ -107,6 +109,7 @@ impl ChunkLine {
         if self.keyid != key.keyid() {
             return Err(ChunkError::OtherKey {
                 expected: key.keyid(),
+                // The line is not authenticated yet, so limit how much of it an error quotes.
                 found: self.keyid.chars().take(40).collect(),
             });
         }

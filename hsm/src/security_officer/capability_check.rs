@@ -39,6 +39,7 @@ impl SecurityOfficer {
                 .map(|error| error.to_string()),
         );
 
+        // A login may cost one of the SO PIN's attempts, so skip it if the token is already known to be unfit.
         if lacks.is_empty() {
             match so_pin
                 .map(|(pin, last_attempt)| self.log_in(pin, last_attempt)?.test_admin_operations())

@@ -118,11 +118,15 @@ impl HsmConnectionSet {
         let uid = peer_credentials::peer_uid(stream.as_fd()).map_err(|e| HsmError::Protocol {
             problem: format!("cannot identify the caller: {e}"),
         })?;
+
+        // Whoever connects can use and destroy the token's keys without the PIN.
         if !self.allowed.contains(&uid) {
             return Err(HsmError::PeerNotAllowed { uid });
         }
 
         let mut live = self.live();
+
+        // Each connection gets a thread, so this also limits the threads.
         if live.streams.len() >= MAX_CONNECTIONS {
             return Err(HsmError::Busy {
                 limit: MAX_CONNECTIONS,

@@ -104,6 +104,7 @@ impl KeyTemplate {
     ) -> Result<(), Error> {
         let mut generated = generate(Self::Full);
         for leaner in [Self::Lean, Self::Leanest] {
+            // A failed call may still have created the key, and a second key would make the label ambiguous.
             if generated.is_err() && ensure_label_unused(session, label).is_ok() {
                 generated = generate(leaner);
             }
@@ -176,6 +177,8 @@ pub(super) fn seal_key(
     }
 
     let key = find_one(&login.session, ObjectClass::SECRET_KEY, "seal key", label)?;
+
+    // Somebody may have imported a key that they know, or made an extractable one, under this label.
     check_seal_key(&login.session, key, label)?;
     login.keys.seal.insert(label.clone(), key);
     Ok(key)
@@ -186,6 +189,8 @@ pub(super) fn seal_key_exists(
     label: &KeyLabel,
 ) -> Result<bool, TokenCallError> {
     let session = &login.session;
+
+    // An RSA seal key is a private key, but so is a node key, which must not count.
     for key in find_all(session, ObjectClass::PRIVATE_KEY, label)? {
         if session
             .get_attributes(key, &[AttributeType::KeyType])?
@@ -236,6 +241,7 @@ pub(super) fn destroy(
     login: &mut Pkcs11UserSession,
     label: &KeyLabel,
 ) -> Result<usize, TokenCallError> {
+    // Forget the handles first, so that none stays cached if the destruction fails halfway.
     login.keys.seal.remove(label);
     login.keys.node.remove(label);
     login.keys.rsa.remove(label);
@@ -304,6 +310,7 @@ pub(super) fn find_one(
     match find_all(session, class, label)?.as_slice() {
         [] => Err(HsmError::KeyMissing { what, label: name }.into()),
         [one] => Ok(*one),
+        // Labels are not unique in PKCS#11, so the first match could be a key that somebody else has put there.
         many => Err(HsmError::AmbiguousKey {
             what,
             label: name,

@@ -80,6 +80,7 @@ impl PinLockoutGuard {
             }
         };
 
+        // An earlier process died in `C_Login`. Without this check, each restart could spend another attempt.
         if !self.has_offered && marker.is_some_and(Path::exists) {
             let error = HsmError::not_offered_again(id.clone(), "dta hsm ended inside C_Login");
             self.hold_back(pin, explained(error), None);
@@ -138,6 +139,7 @@ impl PinLockoutGuard {
             Some(error) if error.is_pin_refusal() => explained(error),
             Some(error) => error,
             None if failed_before_pin_check(&failure) => return Err(failure.into()),
+            // The code does not blame the PIN, but the attempt may have counted. Retrying could lock the token.
             None if !self.spent_no_attempt(pin, after) => {
                 explained(HsmError::not_offered_again(id, &describe_error(&failure)))
             }

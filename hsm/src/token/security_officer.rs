@@ -76,6 +76,8 @@ impl SecurityOfficerToken {
         self.log_out();
         let info = self.pin_info(token)?;
         ensure_login_is_safe(&info, last_attempt)?;
+
+        // Repeating a refused SO PIN would only spend another of the token's few attempts.
         if let Some((_, error)) = self
             .refused
             .as_ref()
@@ -243,6 +245,8 @@ impl SecurityOfficerToken {
             algs.reverse();
             node_key::generate(login, label, &algs)?;
             let signed = node_key::find(login, label);
+
+            // Destroy the test key even if the test has failed.
             keys::destroy(login, label).and(signed).map(drop)
         })
     }

@@ -55,6 +55,7 @@ impl Controller {
         let CommittedChange { documents, logged } =
             self.commit_change(controller, signed_change)?;
 
+        // The manifest is in effect, so a failure from here on is reported as unfinished work and not as an error.
         let chain = controller.state.chain();
         let anchored = logged.and_then(|()| {
             self.shared
@@ -64,6 +65,7 @@ impl Controller {
             self.shared.checkpointer.ensure_log_signed()
         });
 
+        // Destroy a removed HSM's keys only if the anchor and a signed entry protect the change from a rollback.
         let mut retired = KeyRetirementOutcome::default();
         let unfinished = match anchored {
             Err(problem) if is_rescue => Some(format!(
@@ -115,6 +117,8 @@ impl Controller {
             .endpoint
             .as_ref()
             .map(|endpoint| &*endpoint.socket);
+
+        // Check again: another machine may have taken a token while the holders were signing.
         let in_use = self.ensure_owns_all_hsms(chain, socket)?;
 
         let wraps = controller.state.wraps().iter();
@@ -131,6 +135,8 @@ impl Controller {
         };
 
         let k_hsm = in_use.decrypt_stored_wrap(&controller.state)?;
+
+        // The socket may lead elsewhere by now, so the token proves its identity before it receives `k_hsm`.
         let token = self.verify_new_hsm(hsm_change, endpoint, chain)?;
         steps_taken.record_step(steps::proof(&hsm_change.node.node), now()?);
 

@@ -44,6 +44,7 @@ impl Controller {
         controller.ensure_manifest_settled()?;
         let in_use = self.ensure_owns_all_hsms(controller.state.chain(), socket.as_deref())?;
         match approved_change.plan.change {
+            // The commit needs `k_hsm` from the HSM in use, so fail before the holders are asked to sign.
             HsmChangeKind::Add => drop(in_use.decrypt_stored_wrap(&controller.state)?),
             HsmChangeKind::Remove => self.check_removable(
                 controller,
@@ -86,6 +87,8 @@ impl Controller {
             );
             return Err(with_remedy(problem, Some("pass --hsm-socket")));
         };
+
+        // The new HSM will receive `k_hsm`, so an operator must not add a software token that they run themselves.
         if !is_root(input.operator) && ![0, in_use.user()].contains(&endpoint.user) {
             return Err(untrusted_user_problem(endpoint));
         }
@@ -96,6 +99,8 @@ impl Controller {
             VerifiedToken::for_new_hsm(connection, serial.clone(), &self.shared.owner, chain)
                 .map_err(|error| token_in_use_problem(error, found))?;
         let client = token.client();
+
+        // Wraps are looked up by serial number, so two HSMs must not share one.
         if current.hsm_keys.iter().any(|key| key.hsm == serial) {
             let detail = format!(
                 "another token with the serial number {serial} already belongs to this D-TA"

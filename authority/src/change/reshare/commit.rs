@@ -112,6 +112,8 @@ impl Controller {
             unwrap_k_hsm(token.client(), wrap, &context, check)
                 .map_err(|error| k_hsm_problem(&error))
         };
+
+        // Test the new wrap on every HSM, and not only on one, while the old seal keys still exist.
         let opened: Vec<_> = wraps.iter().map(open).collect::<Result<_, _>>()?;
 
         // Every HSM's `k_hsm` matches the same check value, so they are all equal.

@@ -46,6 +46,7 @@ impl Controller {
                 Ok(reply)
             }
             Err(problem) => {
+                // The failed attempt may have left its new seal key on some of the HSMs.
                 self.retire_keys(controller);
                 Err(problem)
             }
@@ -97,6 +98,8 @@ impl Controller {
         let session = self.open_change_session(controller, &approved_change)?;
 
         let label = controller.newest_key.insert(seal_key_label(set_id, epoch));
+
+        // Otherwise this reshare's own key would look like a sign that another machine has taken the token.
         self.shared.owner.ignore_seal_key(label.as_str());
         let mut keys = Vec::new();
         for (old, token) in &hsms {
@@ -109,6 +112,7 @@ impl Controller {
             keys.push(key);
         }
 
+        // A new `k_hsm`, so that a copy of the old one is useless in the new epoch.
         let k_hsm = HsmSecret::random().map_err(internal)?;
         let wrap = |(key, (_, token)): (&HsmKey, &(HsmKey, VerifiedToken<'_>))| {
             token.wrap(key, &context, &k_hsm).map_err(hsm)

@@ -52,6 +52,8 @@ impl StateDir {
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
     ) -> Result<StateBackup, CreateBackupError<E>> {
         self.check_sealing_key(key)?;
+
+        // Check every row, so that an edit on the disk never gets a backup's signature and MAC.
         let stored = self
             .cache
             .read_checked(&self.db, &RegistryMacKey::new(key))?;
@@ -82,6 +84,7 @@ impl StateDir {
             signature: sign(&BACKUP.frame(&sha256)).map_err(CreateBackupError::Sign)?,
         };
 
+        // Find out now, and not at a restore, if the backup does not open.
         let backup = StateBackup::parse(&StateBackup::join_lines(&document, &trailer.to_bytes()))?;
         backup.decrypt(key)?;
         Ok(backup)

@@ -70,6 +70,8 @@ impl StateBackup {
 
         let [first, document, trailer] = split_lines(bytes)?;
         let trailer = BackupTrailer::read(trailer)?;
+
+        // Check the hash before the signature, so that a damaged copy is reported as damaged and not as unsigned.
         if trailer.sha256 != hash(first, document) {
             return Err(BackupError::Damaged);
         }
@@ -239,12 +241,15 @@ impl StateBackup {
             return Err(BackupError::OtherKey);
         }
 
+        // Whoever has the node key can sign a forged backup. Only the MACs show that an unlocked authority made it.
         RegistryMacKey::new(key).check(&self.stored)?;
         let backup_key = key.open_backup_key(&self.document.backup_key.sealed()?)?;
         let registry = self.registry()?;
 
         let masters = open_masters(&registry, |master| key.open_master(master))?;
         self.check_mac(&backup_key, &masters)?;
+
+        // The key is not needed here, but a restored state would not unlock without it.
         key.open_log_key(&self.document.log_key.sealed()?)?;
         Ok(registry)
     }
