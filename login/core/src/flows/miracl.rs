@@ -129,7 +129,7 @@ impl LoginContext<'_> {
                     self.now + MINUTE,
                 ));
             } else if code.purpose == CodePurpose::Activation {
-                // A registration token must not lead back to `FirstLogin`, or the enrolment could renew itself for ever.
+                // A registration token must not lead back to `FirstLogin`, or the enrolment could renew itself.
                 owner.advance(&code, &as_code(&device), CodePurpose::FirstLogin, DAY)?;
             } else {
                 return Err(LoginRefusal::UnknownCode.into());
