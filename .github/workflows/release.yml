@@ -34,7 +34,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           make dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: target/dist
@@ -58,7 +58,7 @@ jobs:
           cp target/deb/*_arm64.deb target/rpm/*.aarch64.rpm target/dist
           cd target/dist
           sha256sum dta* >SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist-arm64
           path: target/dist
@@ -88,7 +88,7 @@ jobs:
           cd target/dist
           docker save dta | gzip -n >"dta-image-$version-${{ matrix.architecture }}.tar.gz"
           sha256sum dta* >SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist-image-${{ matrix.architecture }}
           path: target/dist
@@ -104,7 +104,7 @@ jobs:
       contents: write
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           path: built
       - name: Gather the files under one list of checksums
