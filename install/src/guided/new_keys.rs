@@ -20,7 +20,7 @@ use login::id_tokens::IdTokenKey;
 use login::{DeviceState, MINUTE, Seconds};
 use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
 use login_server::verifier::operator::{LoginOperatorRequest, UserView};
-use login_server::verifier::{Config, VerifierStatus, call_verifier};
+use login_server::verifier::{Config, PreviousKeyConfig, VerifierStatus, call_verifier};
 use server_support::process::run_blocking;
 use toml_edit::{DocumentMut, Item, value};
 use wire::api::CustomerStatus;
@@ -867,29 +867,11 @@ fn blocked_users(config: &Config) -> Result<Vec<String>> {
 pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> Result {
     let own = Config::read(&instance.config_file("verifier"))?;
     let theirs = Config::read(&first.join("verifier.toml"))?;
-    let refusal = |what: &str| {
-        Err(refused(format!("{} {what}", first.display())).remedy_is(
+    let previous = check_newer_keys(&own, &theirs).map_err(|what| {
+        refused(format!("{} {what}", first.display())).remedy_is(
             "copy the directory of the machine on which `dta login change` generated the new keys",
-        ))
-    };
-
-    if theirs.issuer != own.issuer || own.database.is_none() {
-        return refusal(
-            "does not belong to a login service that shares its database with this machine",
-        );
-    }
-
-    let number = KeyChangeRecord::key_number(&theirs);
-    let Some(previous) = theirs
-        .previous
-        .as_ref()
-        .filter(|it| it.detached && number >= KeyChangeRecord::key_number(&own))
-    else {
-        return refusal("has no newer keys than this machine");
-    };
-    if theirs.customer.file_name() != Some("customer.toml".as_ref()) {
-        return refusal("was copied during an unfinished key rotation");
-    }
+        )
+    })?;
 
     let keys = read_key_set(instance, first)?;
     confirm(
@@ -933,3 +915,31 @@ pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> R
     );
     Ok(())
 }
+
+/// Checks that another machine's configuration has the keys that follow this machine's, and returns its `previous`
+/// table. The error ends a sentence about that machine's directory.
+fn check_newer_keys<'a>(
+    own: &Config,
+    theirs: &'a Config,
+) -> Result<&'a PreviousKeyConfig, &'static str> {
+    if theirs.issuer != own.issuer || own.database.is_none() {
+        return Err(
+            "does not belong to a login service that shares its database with this machine",
+        );
+    }
+
+    // An old copy of the directory would take this machine back to stolen keys. Equal numbers resume an interrupted run.
+    let is_not_older = KeyChangeRecord::key_number(theirs) >= KeyChangeRecord::key_number(own);
+    let previous = theirs.previous.as_ref();
+    let Some(previous) = previous.filter(|it| it.detached && is_not_older) else {
+        return Err("has no newer keys than this machine");
+    };
+
+    if theirs.customer.file_name() != Some("customer.toml".as_ref()) {
+        return Err("was copied during an unfinished key rotation");
+    }
+    Ok(previous)
+}
+
+#[cfg(test)]
+mod tests;

@@ -185,9 +185,35 @@ fn only_private(found: impl Iterator<Item = SocketAddr>) -> Result<Vec<SocketAdd
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_redirect_to_plain_http_on_another_machine_is_refused() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let redirect = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                request.push(stream.read_u8().await.unwrap());
+            }
+            // Without the check, `only_private` would refuse this address in other words, so nothing ever calls it.
+            let reply = "HTTP/1.1 302 Found\r\nlocation: http://192.0.2.1/?code=secret\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(reply.as_bytes()).await.unwrap();
+            stream
+        };
+
+        let mut agent = HttpUserAgent::new(None).unwrap();
+        let (followed, _stream) =
+            tokio::join!(agent.follow_redirects(url.parse().unwrap()), redirect);
+        assert_eq!(
+            followed.unwrap_err().to_string(),
+            "http://192.0.2.1 is neither https nor on this machine"
+        );
+    }
 
     #[test]
     fn plain_http_goes_only_to_the_private_addresses_of_a_host() {

@@ -121,8 +121,9 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
             );
         }
     };
-    // More than `max_connections`, and they take none of the proxy's places.
-    let _idle = [(); 12].map(|()| connect_from(APPLICATION, port).unwrap());
+    // More than `max_connections`, and they take none of the proxy's places. From one address, they would only meet
+    // that address's limit.
+    let _idle = Vec::from_iter((10..22).map(|host| connect_from([127, 0, 0, host], port).unwrap()));
     only_the_proxy_is_served();
     instance
         .run(&format!("ping portal --config {ETC}/portal.toml"))

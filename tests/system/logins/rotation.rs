@@ -60,6 +60,22 @@ pub(super) fn configure(instance: &LoginInstance, key: &str, new_pin: bool) {
     );
 }
 
+#[test]
+fn the_previous_master_key_must_differ_from_the_new_one() {
+    let instance = LoginInstance::start();
+    instance.configure(
+        "verifier",
+        "[previous]\ncustomer = 'customer.toml'\nserver_share = 'server-share'\nlast_day = 2999-01-01",
+    );
+
+    let file = instance.path(&format!("{ETC}/verifier.toml"));
+    let refusal = login_server::verifier::LoadedVerifierConfig::read(&file).err();
+    assert_eq!(
+        refusal.map(|error| error.to_string()).as_deref(),
+        Some("`previous` has the same master key as `customer`")
+    );
+}
+
 /// The user's device is under the previous key, and then under the new one.
 #[track_caller]
 pub(super) fn assert_device_moves(instance: &LoginInstance, name: &str) {
