@@ -1,8 +1,8 @@
 //! The configuration in a backup folder, and a removal's record: parsing never panics, and what was parsed round-trips.
 #![no_main]
 
-use install::backup::ConfigBackup;
 use install::RemovalRecord;
+use install::backup::ConfigBackup;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
