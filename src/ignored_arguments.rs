@@ -280,7 +280,6 @@ fn display_argument(argument: &Arg, matches: &ArgMatches) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use clap::CommandFactory;
 

@@ -410,5 +410,4 @@ fn run_hsm(config: &Path, last_try: hsm::LastPinAttemptPolicy) -> Result {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

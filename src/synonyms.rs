@@ -150,7 +150,6 @@ fn command_words(arguments: &[OsString]) -> impl Iterator<Item = (usize, &OsStri
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use clap::Parser;
     use clap::error::ErrorKind;

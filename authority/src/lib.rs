@@ -49,7 +49,6 @@ mod splits;
 mod startup;
 mod status;
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod testing;
 mod unlock;
 
@@ -349,5 +348,4 @@ fn assemble(config: &Config, startup: StartupState) -> AuthorityComponents {
 ::hsm::enable_test_server!();
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -527,7 +527,6 @@ pub(crate) struct ProcessDigests {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     mod rollback;
 

@@ -159,7 +159,6 @@ fn read<T: DeserializeOwned>(kind: ArmourKind, text: &[u8], other_kind: &'static
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::{Value, json};
     use wire::keys::{SignatureAlgorithm, SigningKey};

@@ -613,7 +613,6 @@ pub(crate) fn existing_file(text: &str) -> Result<PathBuf, String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -120,7 +120,6 @@ fn has_only_allowed_headers(list: &HeaderValue) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -129,7 +129,6 @@ fn list_members<'a>(fields: &'a HeaderMap, name: &HeaderName) -> impl Iterator<I
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use http_body_util::BodyExt;

@@ -97,7 +97,6 @@ impl Body for ProxyReplyBody {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use futures_util::FutureExt;

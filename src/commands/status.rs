@@ -303,7 +303,6 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use operator_protocol::operator::{

@@ -211,7 +211,6 @@ fn key_location(key: &HsmKey) -> SealKeyLocation {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use audit::HsmEvent;
     use base::Hex;

@@ -1,7 +1,5 @@
 //! Tests the steps that a reshare and a change of HSMs share.
 
-#![allow(clippy::unwrap_used)]
-
 use base::Hex;
 use operator_protocol::operator::{HsmDocumentsReply, OperatorOp};
 use operator_protocol::plan::HsmChangeKind::{Add, Remove};

@@ -1,6 +1,4 @@
 //! Tests the controller when the log refuses entries, and at shutdown.
-#![allow(clippy::unwrap_used)]
-
 use wire::ProblemType;
 use wire::api::CustomerStatus;
 

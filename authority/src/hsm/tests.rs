@@ -1,7 +1,5 @@
 //! Tests what a token must prove before the authority relies on it or changes it.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::operator::{HsmHealth, OperatorOp, StatusReport};
 use operator_protocol::plan::HsmChangeKind;
 use quorum::Name;

@@ -17,5 +17,4 @@ mod shares;
 pub(crate) mod usage;
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

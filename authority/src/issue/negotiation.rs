@@ -32,7 +32,6 @@ fn elements(head: &Parts, name: impl AsHeaderName) -> impl Iterator<Item = &str>
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

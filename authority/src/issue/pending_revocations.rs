@@ -43,7 +43,6 @@ impl PendingRevocations {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

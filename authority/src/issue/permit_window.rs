@@ -36,7 +36,6 @@ fn check(today: PermitDate, allowed: u32, from: PermitDate, days: u32) -> Result
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -214,7 +214,6 @@ impl RateLimitBucket {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -204,7 +204,6 @@ fn nonce_digest(keyid: &str, nonce: &str) -> NonceDigest {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

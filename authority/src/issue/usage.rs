@@ -427,7 +427,6 @@ fn tag_prefix(tag: &IdentityTag) -> TagPrefix {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use audit::IssuanceRequestFields;
     use base::Hex;

@@ -78,7 +78,6 @@ impl Drop for SnapshotSubscription {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -1,7 +1,5 @@
 //! Tests what stops an operator's changes to the registry, and exports from it.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::operator::OperatorOp;
 use server_support::routes::ApiCall;
 use state::CustomerPolicy;

@@ -229,7 +229,6 @@ fn time_until_expiry(certificate: &[u8], now: u64) -> Result<Duration, LinkHands
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

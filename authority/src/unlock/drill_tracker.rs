@@ -115,7 +115,6 @@ fn set_created_at(chain: &ManifestChain, set: &HolderSet) -> u64 {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use audit::ShareSetInfo;
     use base::Hex;

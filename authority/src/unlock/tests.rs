@@ -1,7 +1,5 @@
 //! Tests what keeps an authority sealed.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::operator::OperatorOp;
 use operator_protocol::plan::HsmChangeKind;
 use wire::sealed::RecipientKey;

@@ -217,7 +217,6 @@ fn is_pin_error(error: &HsmError) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use hsm::harness::SoftHsm;
     use state::AnchorObject;

@@ -90,5 +90,4 @@ pub fn run_holder(command: HolderCommand) -> Result {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -534,7 +534,6 @@ fn cannot_sign(error: NotAHolder) -> Error {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use getrandom::SysRng;
     use getrandom::rand_core::UnwrapErr;

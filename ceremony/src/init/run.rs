@@ -566,7 +566,6 @@ fn so_pin_pending(error: Error) -> Error {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use hsm::harness::SoftHsm;
     use test_ceremony::refusal::{assert_refused, other_name};

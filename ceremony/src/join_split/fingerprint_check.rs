@@ -112,7 +112,6 @@ fn identify(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use test_ceremony::refusal::{RefusalCase, assert_each_refused, assert_refused};
     use wire::api::{CommitmentHex, Suite};

@@ -159,7 +159,6 @@ impl NewShareCopy<'_> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use test_ceremony::refusal::{other_hash, unknown_holder};
 

@@ -140,7 +140,6 @@ fn field_error(field: impl Into<String>, problem: &'static str) -> PinnedCommitm
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn authority(byte: u8) -> AuthorityId {

@@ -81,7 +81,6 @@ fn remove_unlocked(path: &Path) -> Option<io::Result<()>> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -162,7 +162,6 @@ fn approvers(approval: &ApprovalPlan) -> impl Iterator<Item = (HolderKey, Holder
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::change::reshare::testing::plan_with_domain;

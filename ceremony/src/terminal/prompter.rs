@@ -187,7 +187,6 @@ pub struct ShareCopyId {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use test_ceremony::refusal::{assert_refused, unknown_holder};
 

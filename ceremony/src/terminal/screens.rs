@@ -290,7 +290,6 @@ pub(crate) fn print(lines: &[ReviewLine]) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

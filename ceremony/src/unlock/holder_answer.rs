@@ -173,7 +173,6 @@ pub(crate) fn signed_note(recognised: &VerifiedSession<'_>) -> Option<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use base::Hex;
     use operator_protocol::session::{SessionDocument, SessionLogCheckpoint};

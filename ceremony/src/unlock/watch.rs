@@ -172,7 +172,6 @@ impl<'a> UnlockProgressTracker<'a> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
 

@@ -121,8 +121,6 @@ pub use self::MAX_NAME_LEN as MAX_NAME;
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

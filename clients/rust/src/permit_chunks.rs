@@ -372,7 +372,6 @@ fn combine_permits(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use mpin::{MasterSecret, UncheckedPermit};
 

@@ -137,7 +137,6 @@ fn backoff(number: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn refused(kind: ProblemType) -> DtaError {

@@ -194,7 +194,6 @@ pub(crate) fn next_page(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

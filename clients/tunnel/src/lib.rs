@@ -280,5 +280,4 @@ impl MonitoredProcess for Tunnel {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

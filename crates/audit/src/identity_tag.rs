@@ -74,7 +74,6 @@ impl fmt::Debug for LogKey {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -91,7 +91,6 @@ fn common_members<'a>(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;

@@ -161,7 +161,6 @@ pub fn named_holders(fields: &Map<String, Value>) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn fields(text: &str) -> Map<String, Value> {

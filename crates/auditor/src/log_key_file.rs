@@ -93,7 +93,6 @@ impl std::error::Error for LogKeyFileError {}
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn file() -> LogKeyFile {

@@ -47,8 +47,6 @@ fn read_millis(clock: ClockId) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

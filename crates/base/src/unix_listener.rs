@@ -237,7 +237,6 @@ fn is_same_file(path: &Path, file: &Metadata) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::sync::Barrier;
 

@@ -394,7 +394,6 @@ fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStream> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::os::unix::net::UnixListener;
 

@@ -73,7 +73,6 @@ impl HostAddresses {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

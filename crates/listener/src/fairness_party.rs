@@ -39,7 +39,6 @@ impl std::fmt::Display for SourceNetwork {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

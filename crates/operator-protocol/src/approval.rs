@@ -404,7 +404,6 @@ pub fn approval_line(names: &dyn fmt::Display, needed: u8) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::plan::{CeremonyPlan, PlanTemplateInput, PlannedHsmToken, parse_plan, template};

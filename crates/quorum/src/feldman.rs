@@ -245,7 +245,6 @@ pub(crate) fn to_be_bytes(scalar: &Scalar) -> Zeroizing<[u8; 32]> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::testing::rng;
 

@@ -295,7 +295,6 @@ impl From<HolderSet> for HolderSetFields {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::testing::{TestSet, rng};
 

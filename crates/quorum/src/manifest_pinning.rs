@@ -116,8 +116,6 @@ pub struct ManifestNotPinned {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::convert::Infallible;
 
     use rand_core::{TryCryptoRng, TryRng};

@@ -239,7 +239,6 @@ fn is_not_reduced(y: &[u8; 32]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::testing::signing_key;
 

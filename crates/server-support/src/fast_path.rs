@@ -232,7 +232,6 @@ impl<R: AsyncRead + Unpin> FastPathReader<R> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use futures_util::FutureExt;
     use futures_util::future::join;

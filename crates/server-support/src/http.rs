@@ -318,7 +318,6 @@ fn serve<'a, 'f: 'a>(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -485,7 +485,6 @@ impl RequestMetrics {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use tokio::sync::Semaphore;
 

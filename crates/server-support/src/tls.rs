@@ -368,7 +368,6 @@ fn read_roots(ca: PemFileSetting<'_>) -> Result<Arc<RootCertStore>, TlsError> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

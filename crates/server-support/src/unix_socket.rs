@@ -95,7 +95,6 @@ impl BoundSocket {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -193,7 +193,6 @@ impl AnchorError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::testing::TestKeyMaterial;
 

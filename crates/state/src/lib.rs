@@ -98,5 +98,4 @@ pub use sealing_key::{SealContext, SealError, SealedSecret, SealingKey};
 pub use state_dir::{GenesisState, StateDir};
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -78,7 +78,6 @@ impl LockMemoryError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

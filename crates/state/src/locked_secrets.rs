@@ -113,7 +113,6 @@ impl Drop for MemoryLockedSecret {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// Whether the kernel has locked the mapping that holds this slot.

@@ -299,5 +299,4 @@ impl EpochResealer<'_> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -57,7 +57,6 @@ impl PendingSealKeyObject {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

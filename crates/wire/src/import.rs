@@ -210,7 +210,6 @@ impl KeyImportError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::keys::{SignatureAlgorithm, SigningKey};
 

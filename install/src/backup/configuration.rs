@@ -299,7 +299,6 @@ impl BackedUpFile {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

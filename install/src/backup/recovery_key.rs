@@ -397,7 +397,6 @@ pub(crate) fn decrypt(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

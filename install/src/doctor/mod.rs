@@ -898,7 +898,6 @@ fn first_not_owned_by(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

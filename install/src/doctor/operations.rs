@@ -434,7 +434,6 @@ pub(super) fn fetch_from_monitor(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

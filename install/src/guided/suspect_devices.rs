@@ -184,7 +184,6 @@ fn keep_added_since(devices: &mut Vec<DeviceView>, since: Seconds, has_new_keys:
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

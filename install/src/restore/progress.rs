@@ -102,7 +102,6 @@ pub(crate) fn is_restore_using_folder(instance: &Instance, kind: InstanceKind) -
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::fs;
 

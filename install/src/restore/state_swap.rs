@@ -85,7 +85,6 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::restore::progress::RestoreStage;

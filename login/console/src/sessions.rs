@@ -378,5 +378,4 @@ impl ConsoleServer {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -29,7 +29,6 @@ pub(crate) fn contains_range(range: &IpRange) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

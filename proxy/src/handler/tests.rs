@@ -1,7 +1,5 @@
 //! What the proxy refuses on its own. A real authority repeats most checks, and would hide a missing one.
 
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use hyper::server::conn::http1;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 /// `DTA_UPDATE_GOLDEN=1` regenerates the guide.

@@ -1,6 +1,4 @@
 //! Tests the link against an authority that disconnects in the middle of a reply.
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use futures_util::stream;

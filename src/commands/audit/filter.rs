@@ -79,7 +79,6 @@ fn ensure_midnight(moment: Timestamp) -> Result<Timestamp, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -392,7 +392,6 @@ impl WitnessReply {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -1,6 +1,4 @@
 //! Tests the test device against the test server over a real socket, and their files.
-#![allow(clippy::unwrap_used)]
-
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread::JoinHandle;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use base::ExitKind;
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,7 +1,5 @@
 //! Tests what stops the addition or the removal of an HSM.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::plan::HsmChangeKind::{Add, Remove};
 use operator_protocol::plan::PlannedHsmToken;
 use operator_protocol::session::SessionPurpose;

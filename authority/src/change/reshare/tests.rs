@@ -1,7 +1,5 @@
 //! Tests what stops a reshare, and which seal keys it destroys.
 
-#![allow(clippy::unwrap_used)]
-
 use state::PendingSealKeyObject;
 
 use super::*;

@@ -1,6 +1,4 @@
 //! Tests streams of permits that the caller reads, reads slowly, or does not read at all.
-#![allow(clippy::unwrap_used)]
-
 use http_body_util::{BodyExt as _, Full};
 use hyper::HeaderMap;
 use hyper::header::ACCEPT;

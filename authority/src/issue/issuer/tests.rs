@@ -1,6 +1,4 @@
 //! Tests concurrent requests, and requests that race with a lock.
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use futures_util::StreamExt;

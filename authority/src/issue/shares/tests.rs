@@ -1,6 +1,4 @@
 //! Replies to legacy clients match the vectors of the suite `MILAGRO` byte for byte (`tests/vectors`).
-#![allow(clippy::unwrap_used)]
-
 use mpin::{Identity, MasterSecret, ServerShare, Suite, TimePermit};
 use serde_json::Value;
 use wire::api::{CommitmentHex, KeyVersion, MasterKeyInfo, PermitDate};

@@ -1,6 +1,4 @@
 //! Guards against regressions in the cost of a request.
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! Tests who can give a customer a further signing key.
 
-#![allow(clippy::unwrap_used)]
-
 use base::time::unix_seconds;
 use operator_protocol::operator::{OperatorOp, ReshareCommitReply};
 use operator_protocol::transcript::SignedTranscript;

@@ -1,7 +1,5 @@
 //! Tests which log entries decide the revocations after a restore.
 
-#![allow(clippy::unwrap_used)]
-
 use base::Hex;
 
 use super::*;

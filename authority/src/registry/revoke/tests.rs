@@ -1,6 +1,4 @@
 //! Tests revocation when the disk reports a failure.
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::testing::{StateFixture, UnlockedTestAuthority};
 

@@ -1,7 +1,5 @@
 //! Tests which users the local sockets serve.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,7 +1,5 @@
 //! Tests the consent, the suites and the backup by which the crate `split` decides.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::plan::HsmChangeKind;
 use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::{SignatureAlgorithm, SigningKey};

@@ -1,7 +1,5 @@
 //! Tests when the answer to a round may leave.
 
-#![allow(clippy::unwrap_used)]
-
 use base::Hex;
 
 use super::*;

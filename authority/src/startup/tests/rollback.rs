@@ -1,7 +1,5 @@
 //! Tests that a machine which is behind neither starts nor takes the HSMs back.
 
-#![allow(clippy::unwrap_used)]
-
 use audit::{AuditEvent, HsmEvent};
 use base::Hex;
 use operator_protocol::log_names::audit_set;

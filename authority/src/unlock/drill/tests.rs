@@ -1,7 +1,5 @@
 //! Tests which drills count.
 
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::drill_report::{DRILL_PURPOSE, DrillSignature};
 use operator_protocol::operator::BackupReply;
 use operator_protocol::plan::HsmChangeKind;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::plan::PlannedHolder;
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;

@@ -1,6 +1,4 @@
 //! Commands refuse files that do not belong together, and replies of an authority that do not fit what was signed.
-#![allow(clippy::unwrap_used)]
-
 use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
 use clap::Subcommand;

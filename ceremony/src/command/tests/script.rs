@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use base::ExitKind;
 use operator_protocol::change::ProposalError;
 use operator_protocol::holder::HolderPublicKeys;

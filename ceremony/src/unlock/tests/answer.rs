@@ -1,6 +1,4 @@
 //! The holder's side: every session that must not be answered.
-#![allow(clippy::unwrap_used)]
-
 use holder::ReviewLine;
 use operator_protocol::session::*;
 use quorum::{Epoch, ManifestChain, ManifestHash, Timestamp};

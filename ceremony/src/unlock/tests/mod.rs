@@ -1,6 +1,4 @@
 //! Sessions end to end without I/O, and everything that people could try with them.
-#![allow(clippy::unwrap_used)]
-
 mod answer;
 mod model;
 mod verdicts;

@@ -5,8 +5,6 @@
 //!
 //! The model omits how many answers each holder has sent. That count can only cause more refusals, which
 //! `a_holder_may_err_often_but_not_without_end` tests.
-#![allow(clippy::unwrap_used)]
-
 use std::hash::{Hash, Hasher};
 
 use operator_protocol::session::*;

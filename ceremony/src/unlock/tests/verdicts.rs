@@ -1,6 +1,4 @@
 //! Each answer gets its verdict on submission: in any order, for every M and N, over the socket or in armour.
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeSet;
 
 use operator_protocol::session::*;

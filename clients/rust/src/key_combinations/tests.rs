@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use mpin::{Commitment, MasterSecret};
 use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::{SignatureAlgorithm, SigningKey};

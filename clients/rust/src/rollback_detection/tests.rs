@@ -1,7 +1,5 @@
 //! What the client's memory of a D-TA refuses. Two `CheckpointTracker`s in one folder stand for two processes.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::sync::Arc;
 

@@ -220,7 +220,6 @@ pub(super) fn read_limited(file: &File, limit: u64, bytes: &mut Vec<u8>) -> io::
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -414,7 +414,6 @@ pub fn sync_directory(path: &Path) -> Result<(), FileError> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
 
     use super::*;

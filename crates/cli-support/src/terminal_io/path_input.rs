@@ -44,7 +44,6 @@ pub(super) fn resolve(typed: &str, home: Option<&Path>) -> Result<String, Vec<St
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

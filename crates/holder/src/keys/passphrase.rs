@@ -165,7 +165,6 @@ fn collect(characters: impl Iterator<Item = char> + Clone) -> SecretString {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use base::files;
 

@@ -24,7 +24,6 @@ pub(super) fn wipe() {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::fs::File;
     use std::hint::black_box;

@@ -296,7 +296,6 @@ fn decode_text(bytes: &[u8]) -> serde_json::Result<base::text::ZeroizingText> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -78,7 +78,6 @@ pub(super) fn recovered_since(chain: &ManifestChain, seen: ManifestHash) -> bool
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const fn log(size: u64, root: u8) -> Option<SessionLogCheckpoint> {

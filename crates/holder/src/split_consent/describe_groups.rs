@@ -207,7 +207,6 @@ impl OldGroup {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use split::{MemberNodeKey, SplitDealer, SplitMember};
     use wire::api::{CommitmentHex, KeyVersion, Suite};

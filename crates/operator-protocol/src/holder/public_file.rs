@@ -147,7 +147,6 @@ impl HolderPublicKeys {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::test_holder::TestHolder;

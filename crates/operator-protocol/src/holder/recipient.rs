@@ -187,7 +187,6 @@ impl std::hash::Hash for ShareRecipient {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -182,7 +182,6 @@ fn check_rosters(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use crate::holder::HolderPublicKeys;
     use crate::plan::{

@@ -1,6 +1,4 @@
 //! Valid plans, and every kind of mistake with its line and field.
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::holder::HolderPublicKeys;
 use crate::test_holder::TestHolder;

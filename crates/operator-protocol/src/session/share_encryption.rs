@@ -69,7 +69,6 @@ fn info(session: &SessionHash) -> Vec<u8> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

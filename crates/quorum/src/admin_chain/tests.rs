@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::testing::{TestRng, TestSet, manifest_of, rng, signed_by, signing_key};
 

@@ -1,7 +1,5 @@
 //! Tests every verdict, in any order, and that accepted shares are kept.
 
-#![allow(clippy::unwrap_used)]
-
 use proptest::prelude::*;
 
 use super::*;

@@ -3,7 +3,6 @@
 mod chain;
 mod file_formats;
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;
 mod validate;
 

@@ -1,6 +1,4 @@
 //! Tests configuration parsing and its error messages.
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 #[derive(Debug, serde::Deserialize)]

@@ -1,6 +1,4 @@
 //! Tests who gets a place, and the order of turns.
-#![allow(clippy::unwrap_used)]
-
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use proptest::prelude::*;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 mod checks;
 mod fixture;
 mod lifecycle;

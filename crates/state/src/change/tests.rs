@@ -1,7 +1,5 @@
 //! Successful changes, refused changes, and changes on a full disk.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::policy::PermitWindow;
 use crate::testing::{TestKeyMaterial, customer, now, signing_key};

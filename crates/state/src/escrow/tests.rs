@@ -1,6 +1,4 @@
 //! Escrows: what opens them, and what must not.
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::state_dir::StateDir;
 use crate::testing::{TestKeyMaterial, customer, now};

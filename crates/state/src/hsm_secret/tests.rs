@@ -1,7 +1,5 @@
 //! `k_hsm` in a real token.
 
-#![allow(clippy::unwrap_used)]
-
 use hsm::harness::SoftHsm;
 
 use super::*;

@@ -1,6 +1,4 @@
 //! The audit log reveals an older registry, and a different one with the same generation.
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -1,6 +1,4 @@
 //! Recovering a D-TA onto another HSM from a backup and the domain key.
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use super::*;

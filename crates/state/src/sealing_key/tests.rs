@@ -1,7 +1,5 @@
 //! Which sealed secrets decrypt, and which must not.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::testing::{TestKeyMaterial, customer, khsm};
 use crate::{NewMasterKey, StateDir};

@@ -3,8 +3,6 @@
 //! The child is this test binary, running only the test [`child`]. It gets SIGKILL after a random delay: at least once
 //! before it has done any work, and at least once after.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

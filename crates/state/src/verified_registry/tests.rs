@@ -1,7 +1,5 @@
 //! Changes that are made from memory while the file is edited or fails.
 
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use crate::backup::{BACKUP, BackupMetadata};

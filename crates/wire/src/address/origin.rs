@@ -101,7 +101,6 @@ impl From<WebOrigin> for String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

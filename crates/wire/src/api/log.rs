@@ -189,7 +189,6 @@ fn parse_number(field: &'static str, text: &str) -> Result<u64, FieldError> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

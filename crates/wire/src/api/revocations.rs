@@ -164,7 +164,6 @@ fn is_zero(number: &u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const IDENTITY: &str = "abababababababababababababababababababababababababababababababab";

@@ -1,6 +1,4 @@
 //! Valid and invalid key requests.
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::keys::SignatureAlgorithm;
 

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 /// RFC 9421 appendix B.1.4, `test-key-ed25519`, as PEM.

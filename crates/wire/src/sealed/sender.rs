@@ -98,7 +98,6 @@ fn expand<const N: usize>(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use aws_lc_rs::agreement::{PrivateKey, agree};
     use hex::FromHex;

@@ -249,7 +249,6 @@ impl ReverseProxyConfig {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

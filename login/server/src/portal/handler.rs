@@ -474,7 +474,6 @@ fn file_reply(file: &PageAsset, head: &Parts) -> BufferedResponse {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -146,7 +146,6 @@ fn identity_hash(secret: &(String, String), tag: &IdentityTag) -> u64 {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::testing::{each_entry, event};
     use super::*;

@@ -1,6 +1,4 @@
 //! Tests decisions on single requests, with a real registry and real secrets.
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use audit::AuditEvent;

@@ -5,8 +5,6 @@
 //! to any screen, but they type the true fingerprints.
 //!
 //! A change must be refused, or show on the screen of a holder whose consent is needed, or be listed as harmless.
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::Path;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 mod field_tampering;
 mod model;
 mod one_time_key;

@@ -4,8 +4,6 @@
 //! Each transition replays a state's messages to a real [`ReshareStateMachine`] and adds one. Keys, shares, envelopes and
 //! signatures are real. A message that must change nothing is checked at once and yields no new state. A state is all
 //! that the reshare exposes, without the messages that led there, so the search ends.
-#![allow(clippy::unwrap_used)]
-
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 

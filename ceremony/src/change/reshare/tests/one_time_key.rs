@@ -1,7 +1,5 @@
 //! The authority's handling of one-time keys. No plugin is installed here, so a key file's X25519 key stands in for the
 //! hardware.
-#![allow(clippy::unwrap_used)]
-
 use holder::reshare::generate_one_time_key;
 use operator_protocol::change::reshare::confirmations::slot_message;
 use operator_protocol::change::reshare::{

@@ -1,6 +1,4 @@
 //! A reshare by email: messages round-trip, and bad requests are refused.
-#![allow(clippy::unwrap_used)]
-
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::reshare::*;
 use operator_protocol::change::{ManifestChangeRequest, ProposalError, UnverifiedProposal};

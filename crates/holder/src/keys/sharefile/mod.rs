@@ -440,5 +440,4 @@ fn unknown_form(path: &Path, plaintext: &[u8]) -> ShareFileError {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

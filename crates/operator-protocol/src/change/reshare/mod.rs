@@ -51,5 +51,4 @@ pub use transcript::{
 };
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -1,6 +1,4 @@
 //! Plans with admin set and recovery quorum: valid ones, and who may not be in two sets.
-#![allow(clippy::unwrap_used)]
-
 use crate::holder::HolderPublicKeys;
 use crate::plan::{
     CeremonyPlan, PlanTemplateError, PlanTemplateInput, PlannedHsmToken, SOME_HOLD_TWO_PHRASE,

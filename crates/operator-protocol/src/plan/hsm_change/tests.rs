@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::holder::HolderPublicKeys;
 use crate::plan::{AnyPlan, HsmTemplateInput, hsm_template, parse_any_plan};

@@ -1,7 +1,5 @@
 //! Valid and invalid chains.
 
-#![allow(clippy::unwrap_used)]
-
 mod sets;
 
 use super::*;

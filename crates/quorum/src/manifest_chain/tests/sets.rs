@@ -1,7 +1,5 @@
 //! Chains with an admin and a recovery quorum: what may change when, who signs a recovery, and which set a share belongs to.
 
-#![allow(clippy::unwrap_used)]
-
 use crate::manifest_chain::*;
 use crate::testing::{TestRng, TestSet, manifest_of, rng, signed_by, signing_key};
 use crate::{DomainSet, ShareCollector, ShareIndex};

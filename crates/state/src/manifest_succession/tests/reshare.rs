@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use crate::manifest_succession::*;
 use crate::testing::{TestKeyMaterial, customer, now, signing_key};
 

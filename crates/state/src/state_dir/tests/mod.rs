@@ -1,7 +1,5 @@
 //! Directories that open, and directories that must not.
 
-#![allow(clippy::unwrap_used)]
-
 mod tamper;
 
 use std::os::unix::fs::PermissionsExt;

@@ -1,7 +1,5 @@
 //! Manual changes to the registry are detected and located.
 
-#![allow(clippy::unwrap_used)]
-
 use super::{populated, run_raw_sql, unlock};
 use crate::registry_mac::{RegistryTable, StoredRegistry};
 use crate::state_dir::*;

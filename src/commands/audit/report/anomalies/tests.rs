@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use audit::AuditEvent;
 
 use super::super::facts::{ReportFacts, ReportPeriod};

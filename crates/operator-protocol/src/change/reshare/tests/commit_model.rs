@@ -4,8 +4,6 @@
 //!
 //! The model follows `authority/src/change` step by step. It tracks the state of disk,
 //! token and log, but not their bytes. The system tests kill the real process at the same steps.
-#![allow(clippy::unwrap_used)]
-
 use stateright::{Checker, Model, Property};
 
 /// The number of attempts. Each one creates its own seal key for the next epoch.
