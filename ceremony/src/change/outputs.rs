@@ -68,7 +68,7 @@ pub(super) fn write(
     Ok(contents.into_iter().map(|(path, _)| path).collect())
 }
 
-/// Like [`write`], but accepts the documents that a killed command has written already.
+/// Like [`write()`], but accepts the documents that a killed command has written already.
 pub(super) fn write_missing(
     out: &Path,
     chain: &ManifestChain,

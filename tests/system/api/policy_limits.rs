@@ -155,7 +155,7 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
     let printed = set(&dta, &customer, "permit_window_days = \"ten\"").failed(2);
     assert_contains(&printed, "docs/guide/dta/customers.md");
     let missing = dta.operator("customer policy set acme --file no-such-policy.toml");
-    assert_contains(&missing.failed(2), "--file");
+    assert_contains(missing.failed(2), "--file");
     assert_eq!(policy(&dta), kept);
     set(&dta, &customer, "permit_window_days = 2").ok();
     assert_eq!(policy(&dta), json!(state::CustomerPolicy::default()));
