@@ -40,10 +40,6 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         SetupCommand::LoginRequest | SetupCommand::Login => InstanceKind::Login,
     };
     let mut found = vec![instance.default_state_dir(kind)];
-    // With its PIN, a token was put there on purpose.
-    if kind == InstanceKind::Dta && !instance.etc("pin").exists() {
-        found.push(instance.softhsm_dir());
-    }
     found.retain(|directory| !entries(directory).is_empty());
     found.extend(setup_drop_ins(instance));
 
@@ -64,6 +60,10 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         return Ok(());
     }
 
+    // A token alone proves no earlier instance: the operator may have prepared it for this one.
+    if kind == InstanceKind::Dta && !entries(&instance.softhsm_dir()).is_empty() {
+        found.push(instance.softhsm_dir());
+    }
     found.sort();
     found.dedup();
     let list = Vec::from_iter(found.iter().map(|path| path.display().to_string())).join(", ");
@@ -101,4 +101,26 @@ fn setup_drop_ins(instance: &Instance) -> Vec<PathBuf> {
 
 fn remove_command(instance: &Instance) -> String {
     format!("dta remove {}{}", instance.name, instance.root_flag())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_a_leftover_only_beside_other_leftovers() {
+        let root = tempfile::tempdir().unwrap();
+        let instance = Instance::at("east", root.path());
+        let check = || ensure_none(&instance, SetupCommand::PlainDta);
+
+        std::fs::create_dir_all(instance.softhsm_dir().join("token")).unwrap();
+        check().unwrap();
+
+        let state = instance.default_state_dir(InstanceKind::Dta);
+        std::fs::create_dir_all(state.join("audit")).unwrap();
+        let refusal = check().unwrap_err().to_string();
+        for listed in ["var/lib/dta/east", "var/lib/dta-hsm/east"] {
+            assert!(refusal.contains(listed), "{refusal}");
+        }
+    }
 }
