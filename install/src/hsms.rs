@@ -124,20 +124,20 @@ impl HsmServiceConfig {
 
     /// Every instance's `hsm.toml`, and any other such file in the given instance's directory. That instance's files
     /// come first.
-    fn discover(site: &Instance) -> Vec<Self> {
-        let own = entries(&site.config_dir()).into_iter();
+    fn discover(instance: &Instance) -> Vec<Self> {
+        let own = entries(&instance.config_dir()).into_iter();
         let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));
-        let others = Instance::all(&site.root).into_iter();
-        let others = others.filter(|other| other.is_named() && other.name != site.name);
+        let others = Instance::all(&instance.root).into_iter();
+        let others = others.filter(|other| other.is_named() && other.name != instance.name);
 
-        std::iter::once(site.config_file("hsm"))
-            .chain(own.filter(|file| *file != site.config_file("hsm")))
-            .map(|file| (site.clone(), file))
+        std::iter::once(instance.config_file("hsm"))
+            .chain(own.filter(|file| *file != instance.config_file("hsm")))
+            .map(|file| (instance.clone(), file))
             .chain(others.map(|other| (other.clone(), other.config_file("hsm"))))
-            .filter_map(|(instance, file)| {
+            .filter_map(|(owner, file)| {
                 let config = hsm::Config::read(&file).ok()?;
                 Some(Self {
-                    instance,
+                    instance: owner,
                     file,
                     config,
                 })

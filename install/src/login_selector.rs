@@ -16,7 +16,7 @@ const DEFAULT_NAME: &str = "login";
 #[command(mut_arg("instance", |flag| flag.alias("name")))]
 pub(crate) struct LoginSelector {
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
 }
 
 impl LoginSelector {
@@ -45,8 +45,8 @@ impl LoginSelector {
     }
 
     fn existing_or_new(&self, is_candidate: impl Fn(&Instance) -> bool) -> Result<Instance> {
-        let root = &self.site.root;
-        let name = match &self.site.name {
+        let root = &self.instance.root;
+        let name = match &self.instance.name {
             Some(name) => cli_support::parse_instance_name(name)
                 .map_err(|why| usage(format!("--instance: {why}")))?,
             None if Instance::candidates(root).iter().any(&is_candidate) => {
@@ -58,11 +58,11 @@ impl LoginSelector {
     }
 
     fn find_matching(&self, is_candidate: impl Fn(&Instance) -> bool) -> Result<Instance> {
-        let usual = Instance::at(DEFAULT_NAME, &self.site.root);
-        if self.site.name.is_none() && is_candidate(&usual) {
+        let usual = Instance::at(DEFAULT_NAME, &self.instance.root);
+        if self.instance.name.is_none() && is_candidate(&usual) {
             return Ok(usual);
         }
-        self.site.find_among("login service", |instance| {
+        self.instance.find_among("login service", |instance| {
             instance.is_named() && is_candidate(instance)
         })
     }

@@ -30,7 +30,7 @@ pub struct PingArgs {
     #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
     role: String,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// The process's configuration file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     config: Option<PathBuf>,
@@ -41,7 +41,7 @@ impl PingArgs {
     fn config_file(&self) -> Result<PathBuf> {
         let Self {
             role,
-            site: instance,
+            instance,
             config,
         } = self;
         if let Some(file) = config {

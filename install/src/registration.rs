@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_any_member_of_a_request_or_an_answer_changes_its_words() {
+    fn a_change_of_any_member_of_a_request_or_an_answer_changes_its_fingerprint() {
         let true_hash = request(REQUEST).unwrap().hash();
         let other_key = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
         for (member, value) in [

@@ -74,35 +74,35 @@ const SECRET_FILES: [&str; 3] = ["pin", "so-pin", "outbound.password"];
 impl ConfigBackup {
     /// Collects the instance's configuration, and fails unless it has all that the instance needs to start. The caller
     /// fills in the time and the state's hash.
-    pub(super) fn capture(site: &Instance, kind: InstanceKind) -> Result<Self> {
-        let root = configured_root(site, kind);
-        let mut collector = FileCollector::new(&site.root, site.config_dir());
-        collector.configured_directory = Instance::at(&site.name, &root).config_dir();
+    pub(super) fn capture(instance: &Instance, kind: InstanceKind) -> Result<Self> {
+        let root = configured_root(instance, kind);
+        let mut collector = FileCollector::new(&instance.root, instance.config_dir());
+        collector.configured_directory = Instance::at(&instance.name, &root).config_dir();
         collector.is_public = kind == InstanceKind::Dta;
 
         let mut hsm_instances = Vec::new();
         let mut hsm_serials = BTreeMap::new();
         match kind {
             InstanceKind::Dta => {
-                collector.add_dta(site)?;
-                let instances = instances_by_serial(site);
-                for instance in other_hsm_instances(site, &instances) {
-                    collector.add_hsm_instance(&instance)?;
-                    hsm_instances.push(instance.name);
+                collector.add_dta(instance)?;
+                let instances = instances_by_serial(instance);
+                for other in other_hsm_instances(instance, &instances) {
+                    collector.add_hsm_instance(&other)?;
+                    hsm_instances.push(other.name);
                 }
                 if !hsm_instances.is_empty() {
                     hsm_serials = instances;
                 }
             }
-            InstanceKind::Login => collector.add_tree(&site.config_dir())?,
+            InstanceKind::Login => collector.add_tree(&instance.config_dir())?,
         }
 
-        collector.ensure_included(&required_files(site, kind)?)?;
-        collector.leave_out_the_rest(&site.config_dir());
+        collector.ensure_included(&required_files(instance, kind)?)?;
+        collector.leave_out_the_rest(&instance.config_dir());
 
-        // The state may lie in the site's directory, and has its own backup. No restore needs the anchor.
+        // The state may lie in the instance's directory, and has its own backup. No restore needs the anchor.
         for key in ["state_dir", "anchor_dir"] {
-            if let Ok(directory) = site.path_setting(kind.role(), key) {
+            if let Ok(directory) = instance.path_setting(kind.role(), key) {
                 let directory = real_path(&directory);
                 collector
                     .left_out
@@ -111,21 +111,21 @@ impl ConfigBackup {
         }
 
         let mut units = Vec::new();
-        for path in entries(&site.root.join(UNITS_DIR)) {
+        for path in entries(&instance.root.join(UNITS_DIR)) {
             let name = file_name(&path);
-            let is_ours = |unit: &str| is_unit_of(unit, &site.name) || is_unit_of(unit, "");
+            let is_ours = |unit: &str| is_unit_of(unit, &instance.name) || is_unit_of(unit, "");
             if name.strip_suffix(".d").is_some_and(is_ours) {
                 collector.add_drop_ins(&path)?;
             } else if name.ends_with(".wants") {
                 let enabled = entries(&path).into_iter().map(|link| file_name(&link));
-                units.extend(enabled.filter(|unit| is_unit_of(unit, &site.name)));
+                units.extend(enabled.filter(|unit| is_unit_of(unit, &instance.name)));
             }
         }
 
         Ok(Self {
             v: FormatVersion1,
             kind,
-            name: site.name.clone(),
+            name: instance.name.clone(),
             root,
             made: 0,
             backup: Hex([0; 32]),
@@ -231,10 +231,10 @@ fn is_temporary(path: &Path) -> bool {
 
 /// The files without which a restored D-TA may not reach this HSM.
 pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
-    let site = &service.instance;
-    let mut files = BTreeSet::from([service.file.clone(), site.etc("hsm.env")]);
-    for instance in [site.name.as_str(), ""] {
-        let drop_ins = entries(&site.root.join(hsm_drop_ins(instance)));
+    let instance = &service.instance;
+    let mut files = BTreeSet::from([service.file.clone(), instance.etc("hsm.env")]);
+    for name in [instance.name.as_str(), ""] {
+        let drop_ins = entries(&instance.root.join(hsm_drop_ins(name)));
         files.extend(
             drop_ins
                 .into_iter()
@@ -242,8 +242,8 @@ pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
         );
     }
 
-    files.extend(added_files(site, |_| {}).unwrap_or_default());
-    files.extend(paths_in_env_file(&site.etc("hsm.env")));
+    files.extend(added_files(instance, |_| {}).unwrap_or_default());
+    files.extend(paths_in_env_file(&instance.etc("hsm.env")));
 
     files.retain(|file| file.is_file());
     files

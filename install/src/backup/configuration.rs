@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_or_a_unit_that_is_not_the_sites_is_refused() {
+    fn a_file_or_a_unit_that_is_not_the_instances_is_refused() {
         for (old, new) in [
             ("etc/dta/east/hsm.toml", "etc/dta/east/../../passwd"),
             ("etc/dta/east/hsm.toml", "/etc/dta/east/hsm.toml"),

@@ -50,11 +50,11 @@ pub struct BackupCopiedArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["began_with", "kept"])]
     check: Option<PathBuf>,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
 }
 
 pub fn run_copied(args: &BackupCopiedArgs) -> Result {
-    let (instance, kind) = find_instance_with_folder(&args.site)?;
+    let (instance, kind) = find_instance_with_folder(&args.instance)?;
 
     if let Some(destination) = &args.check {
         let is_local_disk = check_destination(&instance, kind, destination)?;

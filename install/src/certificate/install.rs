@@ -64,7 +64,7 @@ pub struct CertificateInstallArgs {
     #[arg(long, value_name = "ROLE", value_parser = ["proxy", "portal", "console"])]
     only: Option<String>,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
 }
 
 pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
@@ -80,11 +80,11 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         }
     };
 
-    let mut instances = Instance::all(&args.site.root);
+    let mut instances = Instance::all(&args.instance.root);
     instances.retain(|instance| {
         instance.is_named()
             && args
-                .site
+                .instance
                 .name
                 .as_ref()
                 .is_none_or(|name| *name == instance.name)
@@ -92,7 +92,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
 
     // A supplied certificate names its hosts. A generated one is for a single instance.
     if args.self_signed && instances.len() > 1 {
-        instances = vec![args.site.find_among("instance", |instance| {
+        instances = vec![args.instance.find_among("instance", |instance| {
             instances.iter().any(|one| one.name == instance.name)
         })?];
     }
@@ -109,7 +109,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             let is_meant = match (&chain, listener.host()) {
                 (None, _) => listener.role != "console",
                 (Some(chain), Some(host)) => covers_host(chain, host)?,
-                (Some(_), None) => args.site.name.is_some(),
+                (Some(_), None) => args.instance.name.is_some(),
             };
             if is_meant {
                 chosen.push((
@@ -130,7 +130,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             ))
             .remedy_is("get a certificate that lists the host name as a subject alternative name"),
         };
-        if args.tls_cert.is_some() || args.self_signed || args.site.name.is_some() {
+        if args.tls_cert.is_some() || args.self_signed || args.instance.name.is_some() {
             return Err(error);
         }
 
@@ -256,7 +256,7 @@ pub(crate) struct CertificateRenewal<'a> {
 
 /// A renewal that callers will accept.
 struct ValidatedRenewal<'a> {
-    site: &'a Instance,
+    instance: &'a Instance,
     listener: &'a TlsListenerConfig,
     identity: TlsIdentity,
     new: ConfiguredCertificate,
@@ -349,7 +349,7 @@ impl CertificateRenewal<'_> {
         match regression_for_callers(listener, &new, old.as_ref(), &trusted) {
             Some(worse) if worse.is_a_fault() || !self.force => Err(refusal(worse)),
             worse => Ok(ValidatedRenewal {
-                site: instance,
+                instance,
                 listener,
                 identity,
                 new,
@@ -393,7 +393,7 @@ fn regression_for_callers(
 
 impl ValidatedRenewal<'_> {
     fn install(&self) -> Result {
-        let instance = self.site;
+        let instance = self.instance;
         let role = self.listener.role;
         let has_other_ca = self.update_recorded_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
@@ -483,9 +483,7 @@ impl ValidatedRenewal<'_> {
     /// moment leaves files with which the service starts.
     fn write(&self) -> Result<bool> {
         let Self {
-            site: instance,
-            listener,
-            ..
+            instance, listener, ..
         } = self;
         let is_ours =
             |file: &PathBuf| file.parent() == Some(&instance.config_dir()) && !file.is_symlink();

@@ -52,7 +52,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 )]
 pub struct DoctorArgs {
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// Check the configuration files in this directory.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["InstanceArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
     config_dir: Option<PathBuf>,
@@ -70,7 +70,7 @@ pub fn doctor(args: &DoctorArgs) -> Result {
             )])
         }
         None => report(
-            select_instances(&args.site)?
+            select_instances(&args.instance)?
                 .iter()
                 .map(|instance| check_instance(instance, FindingLevel::Fail)),
         ),

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_command_for_this_site_gets_its_name_and_only_once() {
+    fn only_a_command_for_this_instance_gets_its_name_and_only_once() {
         let instance = Instance::at("east", "/".as_ref());
         for (remedy, wanted) in [
             ("see `dta status LOGIN`", "see `dta status east`"),

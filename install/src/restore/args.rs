@@ -44,7 +44,7 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub(super) login: LoginRestoreArgs,
     #[command(flatten, next_help_heading = None)]
-    pub(super) site: InstanceArgs,
+    pub(super) instance: InstanceArgs,
 }
 
 #[derive(Debug, Default, PartialEq, clap::Args)]

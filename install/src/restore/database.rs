@@ -25,7 +25,7 @@ pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> boo
 }
 
 fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
-    let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !args.site.is_given());
+    let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !args.instance.is_given());
     args.login.config.clone().or(variable.map(PathBuf::from))
 }
 
@@ -33,14 +33,17 @@ fn has_login(args: &RestoreArgs) -> bool {
     let is_whole = |instance: &Instance| {
         instance.has_role("verifier") && !instance.etc(RESTORE_MARKER).exists()
     };
-    Instance::all(&args.site.root).iter().any(is_whole)
+    Instance::all(&args.instance.root).iter().any(is_whole)
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     let file = source.state.display();
     let config = match explicit_config(args) {
         Some(config) => config,
-        None if has_login(args) => args.site.find(InstanceKind::Login)?.config_file("verifier"),
+        None if has_login(args) => args
+            .instance
+            .find(InstanceKind::Login)?
+            .config_file("verifier"),
         None => {
             let what = format!(
                 "{file} is a login service's database without its secrets, and no login service is set up on this machine"

@@ -72,7 +72,7 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
     let configuration = match configuration {
         Some(configuration) => configuration,
         None => {
-            let name = find_instance_name(&args.site, &backup, &key, args.check)?;
+            let name = find_instance_name(&args.instance, &backup, &key, args.check)?;
             ConfigBackup::without_files(name, backup.created().unix_seconds(), Hex(backup.sha256()))
         }
     };
@@ -472,38 +472,38 @@ impl DtaRestore<'_> {
     }
 
     fn prepare_machine(&self) -> Result {
-        let site = self.instance;
+        let instance = self.instance;
         self.restore.write_files()?;
-        for instance in &self.restore.configuration.hsm_instances {
-            crate::setup::create_socket_directory(&Instance::at(instance, &site.root))?;
+        for name in &self.restore.configuration.hsm_instances {
+            crate::setup::create_socket_directory(&Instance::at(name, &instance.root))?;
         }
 
         // The anchor's disk may be the old machine's, whose users had other ids.
         if self.anchor_checkpoint().is_some() {
-            site.chown_recursive(&self.anchor, InstanceKind::Dta.user())?;
+            instance.chown_recursive(&self.anchor, InstanceKind::Dta.user())?;
         }
-        site.create_private_directory(&self.anchor, InstanceKind::Dta.user())?;
+        instance.create_private_directory(&self.anchor, InstanceKind::Dta.user())?;
         self.restore.install_certificate("proxy")?;
 
         // The authority stops first, because the HSM signs its last entries.
         let hsm = self.hsm_instance().unit("hsm");
-        let own_hsm = site.unit("hsm");
+        let own_hsm = instance.unit("hsm");
         let has_running_spare = own_hsm != hsm
-            && site
+            && instance
                 .path_setting("hsm", "socket")
                 .is_ok_and(|socket| UnixStream::connect(socket).is_ok());
         steps::stop_services(
-            site,
+            instance,
             &[
-                &InstanceKind::Dta.systemd_target(&site.name),
-                &site.unit("authority"),
+                &InstanceKind::Dta.systemd_target(&instance.name),
+                &instance.unit("authority"),
             ],
         )?;
-        steps::stop_services(site, &[&hsm])?;
+        steps::stop_services(instance, &[&hsm])?;
 
         // The instance's own HSM stops with the target. If it is a spare, the ceremony must compare the log with it.
         if has_running_spare
-            && site.has_systemd()
+            && instance.has_systemd()
             && let Err(error) = steps::systemctl(&["start", &own_hsm])
         {
             let warning = format!(

@@ -266,27 +266,27 @@ impl DtaRestore<'_> {
         Ok(keys)
     }
 
-    /// Changes the `hsm.toml` of `instance`, and has the authority use that HSM.
-    fn configure(&self, instance: &Instance, keys: &[(&str, Option<String>)]) -> Result {
+    /// Changes the `hsm.toml` of `hsm_instance`, and has the authority use that HSM.
+    fn configure(&self, hsm_instance: &Instance, keys: &[(&str, Option<String>)]) -> Result {
         if !keys.is_empty() {
-            self.save_original(&instance.config_file("hsm"))?;
-            instance.update_settings("hsm", keys)?;
+            self.save_original(&hsm_instance.config_file("hsm"))?;
+            hsm_instance.update_settings("hsm", keys)?;
         }
 
-        let site = self.instance;
-        let socket = instance.setting("hsm", "socket").pop();
-        let others = site.setting("authority", "other_hsm_sockets");
-        let is_switched = site.active_hsm_instance().name != instance.name
-            || HsmServiceConfig::active(site).is_none_or(|active| !active.has_unit());
+        let instance = self.instance;
+        let socket = hsm_instance.setting("hsm", "socket").pop();
+        let others = instance.setting("authority", "other_hsm_sockets");
+        let is_switched = instance.active_hsm_instance().name != hsm_instance.name
+            || HsmServiceConfig::active(instance).is_none_or(|active| !active.has_unit());
         if is_switched || self.flags.new_hsm && !others.is_empty() {
-            self.save_original(&site.config_file("authority"))?;
-            site.update_settings(
+            self.save_original(&instance.config_file("authority"))?;
+            instance.update_settings(
                 "authority",
                 &[("hsm_socket", socket), ("other_hsm_sockets", None)],
             )?;
             let note = format!(
                 "authority.toml now lists only the HSM of {}.",
-                instance.config_file("hsm").display()
+                hsm_instance.config_file("hsm").display()
             );
             terminal_io::print_wrapped("note: ", &note);
         }

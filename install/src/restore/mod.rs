@@ -96,9 +96,14 @@ impl<'a> InstanceRestore<'a> {
         source: BackupSource,
         mut configuration: ConfigBackup,
     ) -> Result<Self> {
-        configuration.exclude_other_services(&args.site.root);
+        configuration.exclude_other_services(&args.instance.root);
         let name = &configuration.name;
-        if args.site.name.as_ref().is_some_and(|given| given != name) {
+        if args
+            .instance
+            .name
+            .as_ref()
+            .is_some_and(|given| given != name)
+        {
             return Err(usage(format!(
                 "this is a backup of {name}, and an instance cannot be renamed"
             ))
@@ -107,9 +112,9 @@ impl<'a> InstanceRestore<'a> {
 
         source.ensure_readable()?;
         let instance = if args.check {
-            Instance::at(name, &args.site.root)
+            Instance::at(name, &args.instance.root)
         } else {
-            let instance = Instance::new(name, &args.site.root, source.kind.users())?;
+            let instance = Instance::new(name, &args.instance.root, source.kind.users())?;
             crate::remove::leftovers::ensure_no_removal_under_way(&instance)?;
             instance
         };
