@@ -39,7 +39,7 @@ part() {
       cargo test --release --locked -p mpin --test all -- timing:: memcheck_ --include-ignored --test-threads=1 --nocapture |
         tee target/timing.log
       grep -q " 2 passed; 0 failed" target/timing.log ;;
-    earlier-releases) tools; for release in 0.4.0 0.5.0 0.6.0 0.7.0; do $scripts/last-release.sh $release; done ;;
+    earlier-releases) tools; for release in 0.4.0 0.5.0 0.6.0 0.7.0 0.8.0; do $scripts/last-release.sh $release; done ;;
     other-hsms) programs; $scripts/hsms.sh ;;
     relying-parties) programs; $scripts/relying-parties.sh ;;
     witness) programs; $scripts/logs.sh ;;

@@ -8,7 +8,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
-  releases=(0.7.0 0.6.0 0.5.0 0.4.0)
+  releases=(0.8.0 0.7.0 0.6.0 0.5.0 0.4.0)
   for release in "${releases[@]}"; do packaging/scripts/last-release.sh "$release"; done
   # production.sh and year.sh drive a browser.
   packaging/scripts/clients.sh install

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Sets a site up by an earlier release's tutorial, and upgrades it by the commands of today's manual.
-#   upgrade.sh ROOT OLD   machines.sh says what ROOT is. OLD is the package of a release from 0.4.0 to 0.7.0
+# Sets the instances up by an earlier release's tutorial, and upgrades it by the commands of today's manual.
+#   upgrade.sh ROOT OLD   machines.sh says what ROOT is. OLD is the package of a release from 0.4.0 to 0.8.0
 # shellcheck source=tests/package/machines.sh
 . "$(dirname "$0")/machines.sh"
 earlier=$2
 release=$(dpkg-deb --field "$earlier" Version | cut -d+ -f1)
-GUIDE=guide/operations/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md TO_0_8=releases/0.8.0.md
+GUIDE=guide/operations/upgrade.md TO_0_6=releases/0.6.0.md TO_0_7=releases/0.7.0.md TO_0_8=releases/0.8.0.md TO_0_9=releases/0.9.0.md
 dpkg-deb --extract "$earlier" "$work/earlier"
 manual=$work/earlier/usr/share/doc/dta
 for name in east west login; do boot "$name"; done
@@ -40,6 +40,17 @@ follow() {
   done 4<<<"$commands"
 }
 
+# reload_with_a_mistake CODE: an appended key lands in the last table of verifier.toml, so the verifier refuses the file.
+reload_with_a_mistake() {
+  step login "cp -p /etc/dta/login/verifier.toml verifier.good; echo 'log_events = true' >>/etc/dta/login/verifier.toml"
+  exits "$1" step login systemctl reload dta-verifier@login
+  await says login "keeping the old configuration" "journalctl --unit dta-verifier@login --cursor-file cursor"
+  step login "cp -p verifier.good /etc/dta/login/verifier.toml; systemctl reload dta-verifier@login"
+}
+# scrape MACHINE URL: prints the status of the reply, or 000 if there is none.
+scrape() { on "$1" "curl --silent --max-time 5 --output metrics --write-out '%{http_code}' $2" || true; }
+answers() { [ "$(scrape "$2" "$3")" = "$1" ]; }
+
 people=0 page=$work/tutorial.md
 sed '/^## For real users/,$d' "$(find "$manual" -name tutorial.md)" >"$page"
 while read -r -u 4 line; do
@@ -65,17 +76,40 @@ copy_by() {
 case $release in
   0.5.0) copy_by operations/backups.md; follow east $TO_0_6 "Replace the copy program" ;;
   0.6.0 | 0.7.0) copy_by guide/site/backup.md ;;
+  0.8.0) copy_by guide/operations/backup.md ;;
 esac
+
+add_hsm() {
+  step "$1" "dta setup $1-2 --public-authority localhost:8444 --softhsm --self-signed
+    rm /etc/dta/$1-2/{authority,proxy}.toml
+    systemctl enable --now dta-hsm@$1-2
+    dta hsm plan --add --hsm-socket /run/dta/$1-2/hsm.sock >add.toml"
+  typed "$1" "dta hsm add add.toml --hsm-socket /run/dta/$1-2/hsm.sock --out added --holder-key *.holder" >>"$work/$1.log"
+}
 
 # West gets a spare HSM. Up to 0.7.0, nothing noticed that authority.toml does not name it.
 spare=''
-if [ "$release" = 0.7.0 ]; then
+if ! is_before 0.7.0; then
   spare=west
-  step west "dta setup west-2 --public-authority localhost:8444 --softhsm --self-signed
-    rm /etc/dta/west-2/{authority,proxy}.toml
-    systemctl enable --now dta-hsm@west-2
-    dta hsm plan --add --hsm-socket /run/dta/west-2/hsm.sock >add.toml"
-  typed west "dta hsm add add.toml --hsm-socket /run/dta/west-2/hsm.sock --out added --holder-key *.holder" >>"$work/west.log"
+  add_hsm west
+fi
+
+# East adds an HSM and removes it again. Release 0.8.0 asked for no reshare after that.
+removed=''
+if [ "$release" = 0.8.0 ]; then
+  follow west $TO_0_8 "List a spare HSM"
+  follow west $GUIDE "Restart the authority"
+
+  removed=east
+  add_hsm east
+  serial=$(on east "sed -n 's/.*serial = \"\(.*\)\".*/\1/p' add.toml")
+  step east "dta hsm plan --remove $serial >remove.toml"
+  typed east "dta hsm remove remove.toml --hsm-socket /run/dta/east-2/hsm.sock --out without --holder-key *.holder" >>"$work/east.log"
+  step east "systemctl disable --now dta-hsm@east-2; rm -r /etc/dta/east-2"
+  await is_content east "$OF_A_TRIAL"
+
+  reload_with_a_mistake 0
+  ok "under $release, a removed HSM leaves the doctor content, and the reload of a bad file succeeds"
 fi
 
 for dta in east west; do
@@ -91,10 +125,18 @@ for dta in east west; do
     follow "$dta" $TO_0_7 "Hold a drill"
     step "$dta" rm upgrade.backup
   fi
-  [ "$dta" != "$spare" ] || follow "$dta" $TO_0_8 "List a spare HSM" works
-  follow "$dta" $TO_0_8 "Check the D-TA before"
+  if is_before 0.8.0; then
+    [ "$dta" != "$spare" ] || follow "$dta" $TO_0_8 "List a spare HSM" works
+    follow "$dta" $TO_0_8 "Check the D-TA before"
+    grep -q "The drill succeeded" "$work/$dta.log"
+  else
+    [ "$dta" != "$spare" ] || step "$dta" systemctl restart "dta-hsm@$dta-2"
+    # The new proxy cannot get the metrics of the old authority.
+    await answers 501 "$dta" localhost:9465/authority/metrics
+  fi
+  follow "$dta" $TO_0_9 "Check the D-TA before"
   grep -qE '^ +ok +hsm ' "$work/$dta.log"
-  grep -q "The drill succeeded" "$work/$dta.log"
+  [ "$dta" != "$removed" ] || says "$dta" "no reshare has followed" dta doctor
   follow "$dta" $GUIDE "Restart the authority"
 
   if is_before 0.6.0; then follow "$dta" $TO_0_6 "After the upgrade of a D-TA"; fi
@@ -103,7 +145,13 @@ for dta in east west; do
     follow "$dta" $TO_0_7 "Check the copy's destination"
     step "$dta" systemctl start "dta-copy@$dta"
   fi
-  follow "$dta" $TO_0_8 "Write a new backup"
+  if is_before 0.8.0; then follow "$dta" $TO_0_8 "Write a new backup"; fi
+  if [ "$dta" = "$removed" ]; then
+    await answers 200 "$dta" localhost:9465/authority/metrics
+    step "$dta" "grep -E '^dta_degraded.*reshare-needed.* 1$' metrics"
+    exits 1 is_content "$dta" "$OF_A_TRIAL"
+    follow "$dta" $TO_0_9 "Reshare after" works
+  fi
   if [ "$dta" = "$spare" ]; then
     says "$dta" "is ready" dta doctor
     says "$dta" "--kept pin@" dta doctor
@@ -137,3 +185,43 @@ step east 'echo "drill_days = 90" >>/etc/dta/east/authority.toml; systemctl relo
 await says east config-reloaded dta audit show --log /var/lib/dta/east/audit
 step east ./old-dta audit verify --log /var/lib/dta/east/audit --vkey east-ceremony/authority.vkey
 ok "dta-authority reloads, and an auditor's $release accepts its log"
+
+# The rest does not depend on the earlier release, so the latest one is enough.
+if is_before 0.8.0; then exit; fi
+
+for alert in DtaDegraded DtaLoginRolledBack; do
+  exits 1 grep -q "alert: $alert" "$work/earlier/usr/share/dta/alerts.yml"
+  step east "grep 'alert: $alert' /usr/share/dta/alerts.yml"
+done
+step east promtool check rules /usr/share/dta/alerts.yml
+
+# West stands for the machine of Prometheus.
+mapfile -t admit < <(lines guide/operations/monitoring.md "Let Prometheus in")
+answers 000 west east.example:9465/authority/metrics
+answers 000 west login.example:9464/metrics
+typed east "$(sed "s/^# //; s/10.0.0.9/${address[west]}/" <<<"${admit[0]}")" >>"$work/east.log"
+typed login "$(sed "s/^# //; s/10.0.0.9/${address[west]}/" <<<"${admit[1]}")" >>"$work/login.log"
+for target in east.example:9465/{,authority/}metrics login.example:{9464,9465,9466}/metrics; do
+  await answers 200 west "$target"
+done
+answers 000 login east.example:9465/metrics
+says east monitor_callers timeout 10 ./old-dta proxy --config /etc/dta/east/proxy.toml
+works
+for name in east login; do await is_content "$name" "$OF_A_TRIAL"; done
+ok "the package has the new alerts, and only the named machine reads the metrics"
+
+reload_with_a_mistake 1
+database=/var/lib/dta-login/login
+step login "systemctl stop dta-portal@login.socket dta-portal@login dta-verifier@login
+  cp -p $database/login.db older.db
+  systemctl start dta-verifier@login dta-portal@login.socket dta-portal@login"
+works
+step login "systemctl stop dta-portal@login.socket dta-portal@login dta-verifier@login
+  cp -p older.db $database/login.db
+  systemctl start dta-verifier@login dta-portal@login.socket dta-portal@login"
+await says login "ALARM" dta status login
+exits 5 step login dta status login
+typed login "dta login acknowledge" >>"$work/login.log"
+await step login dta status login
+works
+ok "the reload of a bad file fails, and so does the status after a rollback, until it is acknowledged"
