@@ -92,7 +92,7 @@ use self::unlock::vault::KeyringVault;
 pub use self::config::Config;
 pub use self::hsm_reclaim::reclaim_stopped;
 pub use self::serve::metrics::NEEDED_FILES;
-pub use self::startup::sha256_of;
+pub use self::startup::{sha256_of, sha256_of_file};
 
 /// Runs the process until it is asked to stop.
 pub fn run(file: PathBuf) -> Result {

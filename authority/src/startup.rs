@@ -382,10 +382,14 @@ pub fn sha256_of(path: &Path) -> std::io::Result<[u8; 32]> {
     if let Some(hash) = precomputed_test_hash(path) {
         return Ok(hash);
     }
+    sha256_of_file(File::open(path)?)
+}
 
+/// The SHA-256 of an open file, which need not fit in memory.
+pub fn sha256_of_file(file: File) -> std::io::Result<[u8; 32]> {
     // Hashing the program is most of a start. On a processor without SHA extensions, AWS-LC is twice as fast as `sha2`.
     let mut hash = digest::Context::new(&digest::SHA256);
-    let mut file = BufReader::with_capacity(64 << 10, File::open(path)?);
+    let mut file = BufReader::with_capacity(64 << 10, file);
     while let chunk @ [_, ..] = file.fill_buf()? {
         hash.update(chunk);
         let length = chunk.len();

@@ -75,7 +75,7 @@ unsafe extern "C" {
     fn random(start: *mut u8, length: usize);
 }
 
-/// The randomness of `getrandom` 0.4.
+/// The randomness of `getrandom`, which age uses too.
 #[unsafe(no_mangle)]
 unsafe extern "Rust" fn __getrandom_v03_custom(
     start: *mut u8,
@@ -85,12 +85,3 @@ unsafe extern "Rust" fn __getrandom_v03_custom(
     unsafe { random(start, length) };
     Ok(())
 }
-
-/// The randomness of `getrandom` 0.2, which age uses.
-fn fill(bytes: &mut [u8]) -> Result<(), getrandom_02::Error> {
-    // SAFETY: the host writes only to the slice.
-    unsafe { random(bytes.as_mut_ptr(), bytes.len()) };
-    Ok(())
-}
-
-getrandom_02::register_custom_getrandom!(fill);

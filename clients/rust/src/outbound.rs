@@ -145,7 +145,7 @@ impl OutboundProxy {
                 .strip_suffix(&port)
                 .filter(|_| entry.parse::<Ipv6Addr>().is_err());
             let bare = bare.unwrap_or(entry).trim_matches(['[', ']']);
-            let matcher = Matcher::builder().https("any").no(bare).build();
+            let matcher = Matcher::builder().https("any").no(bare).build_lossy();
             entry == "*"
                 || url
                     .as_ref()
@@ -162,7 +162,10 @@ impl OutboundProxy {
             Some(password) => [scheme, "://", &percent_encode(password), "@", host].concat(),
             None => self.url.clone(),
         });
-        let matcher = Matcher::builder().https(named.as_str()).build();
+        let matcher = Matcher::builder()
+            .https(named.as_str())
+            .build_strict()
+            .ok()?;
         let proxy = matcher.intercept(&Uri::from_static("https://any"))?;
 
         let uri = proxy.uri();

@@ -191,10 +191,14 @@ async fn plain_rustls(to: SocketAddr) -> SocketAddr {
     let mut roots = RootCertStore::empty();
     roots.add(ca.der().clone()).unwrap();
 
-    let clients = WebPkiClientVerifier::builder(Arc::new(roots.clone()))
-        .build()
-        .unwrap();
-    let mut server = ServerConfig::builder()
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let clients =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), Arc::clone(&provider))
+            .build()
+            .unwrap();
+    let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_client_cert_verifier(clients)
         .with_single_cert(chain.clone(), key.clone_key())
         .unwrap();
@@ -214,7 +218,9 @@ async fn plain_rustls(to: SocketAddr) -> SocketAddr {
     })
     .await;
     let connector = TlsConnector::from(Arc::new(
-        ClientConfig::builder()
+        ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
             .unwrap(),

@@ -137,7 +137,7 @@ fn hash_keys(sign_key: &HolderKey, recipient: &str) -> Hash {
         WORK_FACTOR
     };
     let mut hash = [0; 32];
-    let cost = scrypt::Params::new(work, 8, 1, hash.len()).expect("the parameters are valid");
+    let cost = scrypt::Params::new(work, 8, 1).expect("the parameters are valid");
     scrypt::scrypt(&keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
     Hex(hash)
 }

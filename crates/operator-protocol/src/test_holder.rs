@@ -4,7 +4,7 @@
 use quorum::HolderSigningKey;
 use zeroize::Zeroizing;
 
-use crate::holder::HolderPublicKeys;
+use crate::holder::{HolderPublicKeys, x25519};
 
 pub(crate) struct TestHolder {
     public: HolderPublicKeys,
@@ -16,7 +16,7 @@ impl TestHolder {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(seed.as_mut()).unwrap();
         let key = HolderSigningKey::from_seed(seed);
-        let recipient = age::x25519::Identity::generate().to_public().into();
+        let recipient = x25519::generate().to_public().into();
         let public = HolderPublicKeys::self_signed(name.parse().unwrap(), recipient, &key);
         Self { public, key }
     }

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use hsm_client::{HsmCiphertext, HsmClient, HsmError, SealKey};
 use quorum::{CheckValue, Epoch, HsmKey, SetId};
 use sha2::Sha256;

@@ -18,7 +18,7 @@
 //! two elements, however large the table is.
 
 use base::plural::pluralise;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use rusqlite::Connection;
 use sha2::Sha256;
 use subtle::ConstantTimeEq;

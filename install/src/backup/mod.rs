@@ -14,7 +14,6 @@ pub(crate) mod recovery_key;
 pub(crate) mod restore_prerequisites;
 
 use std::fs::{self, File, Permissions};
-use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
@@ -39,7 +38,6 @@ use quorum::ManifestChain;
 use rustix::process::geteuid;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 use server_support::config::load;
-use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 pub(crate) use self::backup_set::BackupSet;
@@ -169,10 +167,9 @@ pub(crate) fn log_copy_path(folder: &Path) -> PathBuf {
 }
 
 pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
-    let mut hash = Sha256::new();
-    let read = low_level::open_regular(file).and_then(|mut file| io::copy(&mut file, &mut hash));
-    read.map_err(|error| failed(format!("cannot read {}: {error}", file.display())))?;
-    Ok(Hex(hash.finalize().into()))
+    let hash = low_level::open_regular(file).and_then(authority::sha256_of_file);
+    hash.map(Hex)
+        .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))
 }
 
 /// A backup that has just been made.
@@ -295,7 +292,7 @@ struct LoginKeys {
     config: verifier::Config,
     state_digest: Result<Hash>,
     /// `None` if the login has no recovery key yet.
-    recipient: Option<age::x25519::Recipient>,
+    recipient: Option<operator_protocol::holder::x25519::Recipient>,
 }
 
 impl LoginKeys {

@@ -10,13 +10,13 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use age::secrecy::ExposeSecret;
-use age::x25519::{Identity, Recipient};
 use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, DraftFile, FileVisibility, low_level};
 use base::text::{self, ZeroizingText};
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use cli_support::{Instance, InstanceKind};
+use operator_protocol::holder::x25519::{self, Identity, Recipient};
 use server_support::backup_stamps::BackupStampFile;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
@@ -157,7 +157,7 @@ fn generate(instance: &Instance, file: &Path) -> Result {
         }
     }
 
-    let key = Identity::generate().to_string();
+    let key = x25519::generate().to_string();
     let owner = owner_remark(instance).unwrap_or_default();
     let text = ZeroizingText::new([remark.as_str(), &owner, key.expose_secret(), "\n"].concat());
     Ok(files::create(
@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn a_key_is_found_as_people_keep_it_and_a_mistyped_one_is_not() {
-        let key = Identity::generate();
+        let key = x25519::generate();
         let text = key.to_string().expose_secret().to_owned();
         let (head, tail) = text.split_at(60);
         for kept in [

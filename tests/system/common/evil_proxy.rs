@@ -99,7 +99,10 @@ fn matters(request: &ProxiedRequest) -> bool {
 fn acceptor(dta: &Dta) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_file(dta.path("tls.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(dta.path("tls.key")).expect("a key");
-    let config = rustls::ServerConfig::builder()
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = rustls::ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![certificate], key)
         .expect("they belong together");

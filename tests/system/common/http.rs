@@ -50,7 +50,10 @@ pub fn tls_config(ca_pem: &str) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).expect("our own CA is PEM");
     roots.add(ca).expect("our own CA is a certificate");
-    ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    ClientConfig::builder_with_provider(provider.into())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth()
 }

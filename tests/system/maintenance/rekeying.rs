@@ -452,7 +452,7 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
     west.answer();
 
     let change = "dta login change ../east.answer ../west.answer --stolen --root . --yes";
-    let earlier = age::x25519::Identity::generate().to_string();
+    let earlier = operator_protocol::holder::x25519::generate().to_string();
     write_private(
         &login.root.join("login-2.recovery-key"),
         earlier.expose_secret(),

@@ -31,7 +31,7 @@ fn p256(key: &[u8; 65], message: &[u8], signature: &[u8]) -> bool {
 
 fn p256_signed(message: &[u8]) -> ([u8; 65], p256::ecdsa::Signature) {
     let key = p256::ecdsa::SigningKey::from_slice(&[7; 32]).expect("a scalar");
-    let point = key.verifying_key().to_encoded_point(false);
+    let point = key.verifying_key().to_sec1_point(false);
     let point = point.as_bytes().try_into().expect("an uncompressed point");
     (point, key.sign(message))
 }

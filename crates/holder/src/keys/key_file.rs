@@ -133,7 +133,7 @@ impl HolderSecrets {
     /// Generates keys for the holder `name`, in memory only.
     pub fn generate(name: &HolderName) -> Result<Self, HolderSecretsError> {
         with_stack_wipe(|| {
-            let identity = Box::new(age::x25519::Identity::generate());
+            let identity = Box::new(operator_protocol::holder::x25519::generate());
             Self::generate_for_identity(name, HolderAgeIdentity::X25519(identity))
         })
     }

@@ -20,8 +20,8 @@
 
 use std::fmt;
 
-use aes_gcm::aead::AeadInPlace;
-use aes_gcm::{Aes256Gcm, KeyInit, Nonce};
+use aes_gcm::aead::AeadInOut;
+use aes_gcm::{Aes256Gcm, KeyInit};
 use age::secrecy::ExposeSecret;
 use argon2::{Algorithm, Argon2, Params, Version};
 use base::ExitKind;
@@ -226,10 +226,10 @@ pub fn encrypt(encoded: &[u8], pin: &SharePin, cost: PinKdfCost) -> Result<Vec<u
     // Leave room for the tag: a vector that grows leaves a copy of the share's value behind.
     let mut encrypted = Zeroizing::new(Vec::with_capacity(secret.len() + CIPHERTEXT_BYTES));
     encrypted.extend_from_slice(secret);
-    let (salt, nonce) = fresh.split_at(SALT_BYTES);
+    let (salt, nonce) = salt_and_nonce(&layer);
     with_stack_wipe(|| {
         cipher(pin.0.expose(), cost, salt)?
-            .encrypt_in_place(Nonce::from_slice(nonce), &aad(&layer), &mut *encrypted)
+            .encrypt_in_place(nonce.into(), &aad(&layer), &mut *encrypted)
             .map_err(|_| SharePinError::System("no cipher"))
     })?;
 
@@ -301,14 +301,13 @@ impl PinEncryptedShare {
         pin: &SharePin,
     ) -> Result<Result<Zeroizing<Vec<u8>>, WrongSharePin>, SharePinError> {
         let (public, ciphertext) = self.layer.split_at(self.layer.len() - CIPHERTEXT_BYTES);
-        let (salt, nonce) = public[10..PREFIX_BYTES].split_at(SALT_BYTES);
+        let (salt, nonce) = salt_and_nonce(public);
 
         for encoding in pin.0.encodings() {
             let mut secret = Zeroizing::new(ciphertext.to_vec());
             let decrypted = with_stack_wipe(|| {
-                cipher(encoding.expose_secret(), self.cost, salt).map(|cipher| {
-                    cipher.decrypt_in_place(Nonce::from_slice(nonce), &aad(public), &mut *secret)
-                })
+                cipher(encoding.expose_secret(), self.cost, salt)
+                    .map(|cipher| cipher.decrypt_in_place(nonce.into(), &aad(public), &mut *secret))
             })?;
             if decrypted.is_ok() {
                 return Ok(Ok([&public[PREFIX_BYTES..], &secret].concat().into()));
@@ -317,6 +316,12 @@ impl PinEncryptedShare {
 
         Ok(Err(WrongSharePin))
     }
+}
+
+fn salt_and_nonce(layer: &[u8]) -> (&[u8], &[u8; NONCE_BYTES]) {
+    layer[10..PREFIX_BYTES]
+        .split_last_chunk()
+        .expect("the prefix ends with the nonce")
 }
 
 fn cipher(pin: &str, cost: PinKdfCost, salt: &[u8]) -> Result<Aes256Gcm, SharePinError> {

@@ -15,7 +15,7 @@ pub fn generate_one_time_key(
     manifest: ManifestHash,
     holder: &HolderSecrets,
 ) -> Result<OneTimeKey, ShareFileError> {
-    let identity = age::x25519::Identity::generate();
+    let identity = operator_protocol::holder::x25519::generate();
     let secret = identity.to_string();
     let public = holder.public();
 

@@ -141,9 +141,11 @@ fn mask_of(choice: Choice) -> limb_t {
 
 /// ORs `other` into `point` under `mask`. A mask of ones thus copies it into a point of zeros.
 fn or_masked(point: &mut blst_p1_affine, other: &blst_p1_affine, mask: limb_t) {
-    for (limbs, others) in [(&mut point.x.l, &other.x.l), (&mut point.y.l, &other.y.l)] {
-        for (limb, other) in limbs.iter_mut().zip(others) {
-            *limb |= other & mask;
-        }
+    // No iterator: the tests' build may take it from an unoptimised crate, which would distort the instruction counts.
+    let mut limb = 0;
+    while limb < point.x.l.len() {
+        point.x.l[limb] |= other.x.l[limb] & mask;
+        point.y.l[limb] |= other.y.l[limb] & mask;
+        limb += 1;
     }
 }

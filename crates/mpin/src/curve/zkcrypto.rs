@@ -5,7 +5,7 @@ use bls12_381::hash_to_curve::{ExpandMsgXmd, HashToCurve, HashToField};
 use bls12_381::{
     G1Affine, G1Projective, G2Affine, G2Prepared, G2Projective, Gt, multi_miller_loop,
 };
-use sha2::Sha256;
+use sha2_010::Sha256;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::{Curve, G1_COFACTOR_LE, PointError, sealed};

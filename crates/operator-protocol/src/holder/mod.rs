@@ -6,6 +6,8 @@ mod name;
 #[cfg(feature = "texts")]
 mod public_file;
 mod recipient;
+mod tagged_recipient;
+pub mod x25519;
 
 pub use name::{HolderName, HolderNameError};
 #[cfg(feature = "texts")]

@@ -7,21 +7,23 @@ use std::str::FromStr;
 use age::armor::{ArmoredWriter, Format};
 use age::{EncryptError, Encryptor};
 
+use super::tagged_recipient::TaggedRecipient;
+use super::x25519;
+
 /// The first line of the plaintext of a share file without a PIN.
 pub const PLAIN_SHARE_HEADER: &[u8] = b"dta share file v1 plain\n";
 /// The first line of an armoured age file.
 pub const AGE_ARMOUR_HEADER: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 
-/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age encrypts
+/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that we encrypt
 /// to without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
 pub struct ShareRecipient(RecipientKind);
 
 #[derive(Clone)]
 enum RecipientKind {
-    X25519(age::x25519::Recipient),
-    Tag(Box<age::tag::Recipient>),
-    TagPq(Box<age::tagpq::Recipient>),
+    X25519(x25519::Recipient),
+    Tagged(Box<TaggedRecipient>),
     Plugin { name: String, text: String },
 }
 
@@ -47,10 +49,10 @@ impl ShareRecipient {
         !matches!(self.0, RecipientKind::X25519(_))
     }
 
-    /// Whether this is a hardware key that age encrypts to without a plugin.
+    /// Whether this is a hardware key that we encrypt to without a plugin.
     #[must_use]
     pub fn is_tagged(&self) -> bool {
-        matches!(self.0, RecipientKind::Tag(_) | RecipientKind::TagPq(_))
+        matches!(self.0, RecipientKind::Tagged(_))
     }
 
     /// Whether this is the tagged form of a plugin's recipient, as far as that shows without the hardware.
@@ -64,7 +66,7 @@ impl ShareRecipient {
     #[must_use]
     pub fn plugin(&self) -> Option<&str> {
         match &self.0 {
-            RecipientKind::X25519(_) | RecipientKind::Tag(_) | RecipientKind::TagPq(_) => None,
+            RecipientKind::X25519(_) | RecipientKind::Tagged(_) => None,
             RecipientKind::Plugin { name, .. } => Some(name),
         }
     }
@@ -76,8 +78,7 @@ impl ShareRecipient {
     pub fn encrypt(&self, plaintext: &[u8]) -> Result<String, EncryptError> {
         match &self.0 {
             RecipientKind::X25519(recipient) => encrypt_and_armor(recipient, plaintext),
-            RecipientKind::Tag(recipient) => encrypt_and_armor(&**recipient, plaintext),
-            RecipientKind::TagPq(recipient) => encrypt_and_armor(&**recipient, plaintext),
+            RecipientKind::Tagged(recipient) => encrypt_and_armor(&**recipient, plaintext),
             RecipientKind::Plugin { .. } => Err(EncryptError::MissingRecipients),
         }
     }
@@ -97,8 +98,8 @@ pub fn encrypt_and_armor(
     Ok(String::from_utf8(armored).expect("armour is ASCII"))
 }
 
-impl From<age::x25519::Recipient> for ShareRecipient {
-    fn from(recipient: age::x25519::Recipient) -> Self {
+impl From<x25519::Recipient> for ShareRecipient {
+    fn from(recipient: x25519::Recipient) -> Self {
         Self(RecipientKind::X25519(recipient))
     }
 }
@@ -120,11 +121,8 @@ impl FromStr for ShareRecipient {
         };
 
         let kind = match text.rsplit_once('1') {
-            Some(("age1tag", _)) => {
-                RecipientKind::Tag(Box::new(text.parse().map_err(ShareRecipientError)?))
-            }
-            Some(("age1tagpq", _)) => {
-                RecipientKind::TagPq(Box::new(text.parse().map_err(ShareRecipientError)?))
+            Some(("age1tag" | "age1tagpq", _)) => {
+                RecipientKind::Tagged(Box::new(text.parse().map_err(ShareRecipientError)?))
             }
             _ => text.parse().map(RecipientKind::X25519).or_else(plugin)?,
         };
@@ -159,8 +157,7 @@ impl fmt::Display for ShareRecipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             RecipientKind::X25519(recipient) => recipient.fmt(f),
-            RecipientKind::Tag(recipient) => recipient.fmt(f),
-            RecipientKind::TagPq(recipient) => recipient.fmt(f),
+            RecipientKind::Tagged(recipient) => recipient.fmt(f),
             RecipientKind::Plugin { text, .. } => text.fmt(f),
         }
     }
@@ -199,7 +196,7 @@ mod tests {
         assert_eq!(recipient.plugin(), Some("yubikey"));
         assert_eq!(recipient.to_string(), YUBIKEY);
         assert_eq!(recipient.to_recipient().to_string(), YUBIKEY);
-        let own: ShareRecipient = age::x25519::Identity::generate().to_public().into();
+        let own: ShareRecipient = x25519::generate().to_public().into();
         assert_eq!(own.plugin(), None);
         assert_ne!(own, recipient);
     }

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use hkdf::HkdfExtract;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use mpin::MasterSecret;
 use sha2::Sha256;
 use zeroize::Zeroizing;

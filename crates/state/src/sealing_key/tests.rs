@@ -132,7 +132,7 @@ fn a_master_key_proves_knowledge_bound_to_authority_customer_version_and_suite()
 
 #[test]
 fn k_is_what_the_documentation_says() {
-    use hmac::{Hmac, Mac};
+    use hmac::{Hmac, KeyInit, Mac};
     // HKDF (RFC 5869) computed by hand, for one block.
     let context = TestKeyMaterial::new().context();
     let key = SealingKey::derive(&khsm([1; 32]), &[2; 32], context).unwrap();
