@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_with_something_that_an_editor_added_costs_no_try() {
+    fn a_pin_with_something_that_an_editor_added_costs_no_attempt() {
         for (content, stray) in [
             ("\u{feff}pin", "a byte-order mark"),
             ("p\0in", "zero bytes"),

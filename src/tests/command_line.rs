@@ -220,7 +220,7 @@ fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
 }
 
 #[test]
-fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
+fn every_command_that_takes_a_path_of_an_instance_takes_its_name_instead() {
     // The first three make or remove a site and require its name. A witness reads another party's log.
     let exempt = [
         "dta init",

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_left_behind_is_owed_until_the_log_says_that_it_is_gone() {
+    fn a_key_that_is_left_behind_is_pending_destruction_until_the_log_says_that_it_is_gone() {
         let before = manifest(&["a one", "b one"]);
         let after = manifest(&["a two", "b two"]);
         let mut tracker = SealKeyTracker::default();
@@ -268,7 +268,8 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_an_hsm_that_was_removed_is_owed_and_not_the_one_it_gets_when_it_comes_again() {
+    fn the_key_of_an_hsm_that_was_removed_is_pending_destruction_and_not_the_one_it_gets_when_it_comes_again()
+     {
         let both = manifest(&["a one", "b one"]);
         let one = manifest(&["a one"]);
         let mut tracker = SealKeyTracker::default();
@@ -314,7 +315,8 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_hsm_that_was_declared_gone_owes_nothing_and_nothing_counts_as_destroyed() {
+    fn a_removed_hsm_that_was_declared_gone_has_no_key_to_destroy_and_nothing_counts_as_destroyed()
+    {
         let both = manifest(&["a one", "b one"]);
         let one = manifest(&["a one"]);
         let mut tracker = SealKeyTracker::default();
@@ -409,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_owed_on_an_hsm_that_a_recovery_gave_up() {
+    fn nothing_is_pending_destruction_on_an_hsm_that_a_recovery_gave_up() {
         let lost = manifest(&["a one"]);
         let mut found = manifest(&["b two"]);
         found.authorised_by = Some(SetKind::Domain);

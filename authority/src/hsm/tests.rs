@@ -233,7 +233,7 @@ fn no_checkpoint_is_stored_on_a_token_that_is_not_ours() {
 }
 
 #[test]
-fn a_token_that_was_away_at_the_start_is_compared_before_it_signs_the_log() {
+fn a_token_that_was_down_at_the_start_is_compared_before_it_signs_the_log() {
     let rig = AuthorityRig::stopped();
     let parts = rig.with_flaw(&rig.hsm, Unplugged, || rig.start()).unwrap();
     let sign = || parts.tasks.checkpointer.ensure_log_signed();

@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_founded_while_a_holder_is_missing() {
+    fn nothing_is_initialised_while_a_holder_is_missing() {
         let (mut genesis, holders, node) = testing::genesis(2, 3);
         let dir = tempfile::tempdir().unwrap();
         for number in [1, 3] {
@@ -646,7 +646,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_confirms_no_share() {
+    fn an_unknown_signer_confirms_no_share() {
         let (mut draft, ..) = testing::genesis(2, 2);
         let share = read_back(&draft.slots[0].share);
         assert_refused(

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_gets_words_only_for_an_order_with_the_true_keys() {
+    fn an_operator_gets_a_fingerprint_only_for_a_proposal_with_the_true_keys() {
         let (order, own) = order();
         let rows: &[RefusalCase<SplitOrder>] = &[
             ("*actual keys", |order| drop(order.members.remove(0))),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn words_vouch_for_one_other_party_of_one_order() {
+    fn a_fingerprint_vouches_for_one_other_party_of_one_proposal() {
         let (order, own) = order();
         let hear = |received: &SplitOrder, speaker: usize| {
             let words = cli_support::fingerprint::from_hash(

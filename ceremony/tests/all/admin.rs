@@ -17,7 +17,7 @@ use crate::exit_codes::assert_error;
 use crate::machine;
 
 #[test]
-fn after_a_founding_only_the_admin_set_has_the_so_pin() {
+fn after_an_initial_ceremony_only_the_admin_set_has_the_so_pin() {
     let fixture = AdminSetFixture::new();
     let mut officer = fixture.machine.hsm.officer();
     let first = fixture.machine.hsm.so_pin();
@@ -53,7 +53,7 @@ fn a_rehearsal_gives_the_so_pin_of_its_token_to_the_rehearsed_admin_set() {
 }
 
 #[test]
-fn a_wrong_so_pin_stops_a_founding_before_anything_is_dealt() {
+fn a_wrong_so_pin_stops_an_initial_ceremony_before_anything_is_dealt() {
     let fixture = AdminSetFixture::uninitialised();
     let hsm = &fixture.machine.hsm;
     std::fs::write(hsm.so_pin_path(), "00000000").unwrap();
@@ -71,7 +71,7 @@ fn a_wrong_so_pin_stops_a_founding_before_anything_is_dealt() {
 }
 
 #[test]
-fn a_founding_leaves_the_so_pin_of_another_d_tas_token_alone() {
+fn an_initial_ceremony_leaves_the_so_pin_of_another_d_tas_token_alone() {
     let fixture = AdminSetFixture::uninitialised();
     let hsm = &fixture.machine.hsm;
     hsm.client().put_data("dta-log-07", b"{}").unwrap();
@@ -235,7 +235,7 @@ fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
 }
 
 #[test]
-fn a_so_pin_changed_by_other_means_is_found_out_with_one_try_and_nothing_is_dealt() {
+fn a_so_pin_changed_by_other_means_is_found_out_with_one_attempt_and_nothing_is_dealt() {
     let mut fixture = AdminSetFixture::new();
     let mut officer = fixture.machine.hsm.officer();
     let mut session = officer
@@ -293,7 +293,7 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
 }
 
 #[test]
-fn an_interrupted_founding_is_finished_with_the_first_so_pin() {
+fn an_interrupted_initial_ceremony_is_finished_with_the_first_so_pin() {
     let fixture = AdminSetFixture::new();
     fixture.roll_back_to_first_so_pin();
     let error = fixture.finish(&["ann", "bea"], &["dta"]).unwrap_err();

@@ -139,7 +139,7 @@ const RECOVERY_MISMATCHES: &[RefusalCase<CeremonyEvidence>] = &[
 ];
 
 #[test]
-fn each_false_statement_about_a_founding_is_named() {
+fn each_false_statement_about_an_initial_ceremony_is_named() {
     let lost = Rc::new(LostHsmFixture::new());
     let valid = CeremonyEvidence {
         transcript: read_transcript(&lost.report.transcript),

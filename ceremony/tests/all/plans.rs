@@ -20,7 +20,7 @@ const UNAPPROVED: RefusalCase<CeremonyPlan> = ("*needs 1 approval", |plan| {
 });
 
 #[test]
-fn a_founding_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
+fn an_initial_ceremony_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
     let machine = CeremonyMachine::new(2, 2);
     let found = |plan: &CeremonyPlan| {
         let mut prompter = ScriptedPrompter::new(machine.keys(), wall_clock, |_, _| {});
@@ -48,7 +48,7 @@ fn a_founding_takes_only_an_approved_plan_for_a_new_d_ta_on_this_token() {
 }
 
 #[test]
-fn a_founding_keeps_the_shares_apart_from_the_state_that_they_unlock() {
+fn an_initial_ceremony_keeps_the_shares_apart_from_the_state_that_they_unlock() {
     let machine = CeremonyMachine::new(2, 2);
 
     for (name, outer, inner) in [("a", "a-state", "a-out"), ("b", "b-out", "b-state")] {
@@ -65,7 +65,7 @@ fn a_founding_keeps_the_shares_apart_from_the_state_that_they_unlock() {
 }
 
 #[test]
-fn a_recovery_takes_only_an_approved_plan_that_keeps_the_domain_set() {
+fn a_recovery_takes_only_an_approved_plan_that_keeps_the_recovery_quorum() {
     let lost = LostHsmFixture::new();
     let recover = |plan: &CeremonyPlan| {
         let recovered = lost.recover_with("b", &mut lost.prompter(&[0, 1]), |inputs| {

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_persons_words_are_those_of_the_specification() {
+    fn a_persons_fingerprint_is_that_of_the_specification() {
         let approver = ClaimedKeyOwner {
             recipient: None,
             ..dave()
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn words_count_however_they_are_typed() {
+    fn a_fingerprint_counts_however_it_is_typed() {
         let numbered = (1..).zip(AS_A_HOLDER.split(' '));
         for typed in [
             format!(
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_told_from_a_false_key() {
+    fn a_mistake_is_told_from_a_false_key() {
         let (five, last) = AS_A_HOLDER.rsplit_once(' ').unwrap();
         let misfit =
             "this fingerprint does not match the key that the plan lists for dave as a holder";

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_mail_does_to_a_text_is_read_through() {
+    fn what_email_does_to_a_text_is_read_through() {
         let text = ArmourKind::SessionRequest.write(&[9; 200]);
         let quoted: String = text.lines().map(|l| format!("> > {l}  \r\n\r\n")).collect();
         let mail = format!("Dear Bob,\r\nplease answer.\r\n\r\n{quoted}-- \r\nAlice\r\n");
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_mail_is_read_in_any_part_and_any_transfer_encoding() {
+    fn a_saved_email_is_read_in_any_part_and_any_transfer_encoding() {
         let text = ArmourKind::SessionRequest.write(&[9; 200]);
         let part = |kind: &str, encoding: &str, body: &str| {
             format!("Content-Type: {kind}\nContent-Transfer-Encoding: {encoding}\n\n{body}\n")

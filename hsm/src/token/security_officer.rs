@@ -409,7 +409,7 @@ mod tests {
 
     /// SoftHSM2 does not count tries, so this tests the flags directly.
     #[test]
-    fn the_last_try_is_spared_unless_the_caller_spends_it() {
+    fn the_last_attempt_is_spared_unless_the_caller_spends_it() {
         let refused =
             ensure_login_is_safe(&info(HsmPinState::FinalTry), LastPinAttemptPolicy::Spare)
                 .unwrap_err();

@@ -401,9 +401,9 @@ fn a_session_that_was_logged_out_does_not_make_a_key_pass_for_gone() {
 }
 
 #[test]
-fn a_missing_token_counts_as_away_and_a_refused_pin_does_not() {
+fn a_missing_token_counts_as_unreachable_and_a_refused_pin_does_not() {
     with_token(
-        "a_missing_token_counts_as_away_and_a_refused_pin_does_not",
+        "a_missing_token_counts_as_unreachable_and_a_refused_pin_does_not",
         |token| {
             let hour = Duration::from_secs(3_600);
             let path = |name: &str| token.shared.config.socket.with_file_name(name);

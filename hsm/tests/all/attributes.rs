@@ -21,7 +21,7 @@ fn keys_cannot_leave_the_token_even_with_the_pin_in_hand() {
     softhsm.stop();
     let (name, value) = softhsm.environment();
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["attributes::thief", "--exact", "--nocapture"])
+        .args(["attributes::attacker", "--exact", "--nocapture"])
         .env(name, value)
         .env(PROBE_VARIABLE, softhsm.pin_file())
         .output()
@@ -35,7 +35,7 @@ fn keys_cannot_leave_the_token_even_with_the_pin_in_hand() {
 
 /// Not a real test: calls the library directly, in a process with the token's SOFTHSM2_CONF.
 #[test]
-fn thief() {
+fn attacker() {
     let Some(pin_file) = std::env::var_os(PROBE_VARIABLE) else {
         return;
     };

@@ -243,7 +243,7 @@ fn a_token_removed_at_run_time_is_said_and_works_again_when_it_is_back() {
 }
 
 #[test]
-fn a_token_that_is_away_at_start_is_used_as_soon_as_it_is_there() {
+fn a_token_that_is_down_at_start_is_used_as_soon_as_it_is_there() {
     let mut softhsm = SoftHsm::new().unwrap();
     let away = softhsm.directory().join("away");
     fs::rename(softhsm.token_directory(), &away).unwrap();

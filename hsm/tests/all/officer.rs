@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use crate::stub_executable::executable;
 
 #[test]
-fn a_wrong_pin_costs_one_try_is_not_offered_again_and_the_right_one_resets_the_count() {
+fn a_wrong_pin_costs_one_attempt_is_not_offered_again_and_the_right_one_resets_the_count() {
     let softhsm = SoftHsm::start();
     let mut officer = officer(&softhsm);
     assert_eq!(officer.pin_info().unwrap().so_pin, HsmPinState::Normal);
@@ -180,7 +180,7 @@ fn of_two_tokens_with_one_label_the_serial_decides() {
 }
 
 #[test]
-fn a_token_that_goes_away_is_reported_and_no_pin_is_called_wrong() {
+fn a_token_that_disappears_is_reported_and_no_pin_is_called_wrong() {
     let softhsm = SoftHsm::new().unwrap();
     let mut officer = officer(&softhsm);
     let tokens = softhsm.directory().join("tokens");

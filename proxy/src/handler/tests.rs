@@ -155,7 +155,7 @@ async fn only_a_fresh_credential_of_a_registered_key_for_this_authority_is_forwa
 }
 
 #[tokio::test]
-async fn strangers_and_tickets_reach_only_the_calls_that_are_open_to_them() {
+async fn unauthenticated_callers_and_tickets_reach_only_the_calls_that_are_open_to_them() {
     let fixture = ProxyFixture::new().await;
 
     for call in ApiCall::ALL {

@@ -50,7 +50,7 @@ fuzz_target!(|bytes: &[u8]| {
         signed,
     } = &*WORLD;
     // Input that looks like JSON stands for the checkpoint that a token keeps.
-    let (bytes, keepsake) = match bytes.first() {
+    let (bytes, hsm_checkpoint) = match bytes.first() {
         Some(b'{') => (WHOLE, bytes),
         _ => (bytes, &[][..]),
     };
@@ -68,7 +68,7 @@ fuzz_target!(|bytes: &[u8]| {
         }
         Ok((log, recovered)) => {
             assert!(recovered.size >= *signed);
-            if let Err(error) = log.check_hsm_checkpoint(keepsake) {
+            if let Err(error) = log.check_hsm_checkpoint(hsm_checkpoint) {
                 dta_fuzz::format_error(&error);
             }
             drop(log);

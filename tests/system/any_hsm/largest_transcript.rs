@@ -55,7 +55,7 @@ fn key(name: &str) -> String {
 }
 
 #[test]
-fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
+fn the_largest_initial_ceremony_and_reshare_sign_less_than_the_check_does() {
     let mut rig = HsmRig::softhsm();
     let [old, new, old_domain, new_domain, admin, approvers] =
         ["old", "new", "red", "new-red", "admin", "approver"].map(|set| LargestSet::new(&rig, set));

@@ -27,7 +27,7 @@ fn a_refused_login_names_the_pin_pad_whatever_the_code() {
 }
 
 #[test]
-fn the_last_try_is_to_be_spent_only_after_the_activation() {
+fn the_last_attempt_is_to_be_spent_only_after_the_activation() {
     let rig = HsmRig::with_quirks("pin-pad");
     rig.write("hsm/wrong", "1");
     for outcome in ["the next wrong PIN locks it", "so the PIN was not tried"] {
@@ -41,7 +41,7 @@ fn the_last_try_is_to_be_spent_only_after_the_activation() {
 }
 
 #[test]
-fn a_login_that_was_cut_off_or_cost_no_try_names_the_pin_pad_too() {
+fn a_login_that_was_cut_off_or_cost_no_attempt_names_the_pin_pad_too() {
     let mut rig = HsmRig::with_quirks("pin-pad crashes");
     rig.write("hsm/activated", "1");
     rig.serve();

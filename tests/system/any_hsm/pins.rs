@@ -141,7 +141,7 @@ fn a_login_that_never_came_to_the_pin_is_repeated() {
 }
 
 #[test]
-fn a_clean_count_is_believed_only_of_a_token_that_has_reported_a_wrong_try() {
+fn a_clean_count_is_believed_only_of_a_token_that_has_reported_a_wrong_attempt() {
     let mut rig = HsmRig::with_quirks("");
     rig.fail_next_login(GENERAL_ERROR);
     rig.serve();
@@ -159,7 +159,7 @@ fn a_clean_count_is_believed_only_of_a_token_that_has_reported_a_wrong_try() {
 }
 
 #[test]
-fn a_token_that_goes_away_during_the_login_gets_only_a_pin_that_it_has_accepted() {
+fn a_token_that_disappears_during_the_login_gets_only_a_pin_that_it_has_accepted() {
     let mut rig = HsmRig::with_quirks(NETHSM);
     rig.write("hsm/vanish", "1");
     rig.serve();

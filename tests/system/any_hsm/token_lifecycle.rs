@@ -44,7 +44,7 @@ fn a_login_that_hangs_keeps_the_process_neither_from_being_ready_nor_from_ending
 }
 
 #[test]
-fn restarts_with_a_wrong_pin_never_spend_the_last_try() {
+fn restarts_with_a_wrong_pin_never_spend_the_last_attempt() {
     let mut rig = HsmRig::with_quirks("");
     let right = rig.read("hsm/pin");
     rig.write("hsm/pin", "000000");

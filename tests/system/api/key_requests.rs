@@ -42,7 +42,7 @@ fn new_key() -> SigningKey {
 }
 
 #[test]
-fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
+fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_request() {
     let dta = Dta::unlocked("order");
     let customer = TestCustomer::register(&[&dta], "acme");
     let next = TestCustomer::register(&[], "next");
@@ -97,7 +97,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
 }
 
 #[test]
-fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
+fn a_request_that_the_customer_did_not_sign_is_refused_and_the_reason_said() {
     let dta = Dta::unlocked("disorder");
     let customer = TestCustomer::register(&[&dta], "acme");
     let stranger = TestCustomer::register(&[&dta], "beta");

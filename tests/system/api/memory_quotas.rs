@@ -96,7 +96,7 @@ fn devices_with_tickets_crowd_out_neither_their_own_customers_servers_nor_other_
 }
 
 #[test]
-fn two_keys_of_one_customer_share_one_part_of_the_memory() {
+fn two_keys_of_one_customer_share_one_memory_quota() {
     let mut dta = Dta::unlocked("keys");
     dta.restart_proxy_with(MEMORY);
     let customer = TestCustomer::register(&[&dta], "acme");
@@ -120,7 +120,7 @@ fn two_keys_of_one_customer_share_one_part_of_the_memory() {
 }
 
 #[test]
-fn one_address_holds_its_part_of_the_memory_for_strangers_and_another_is_answered() {
+fn one_address_holds_its_memory_quota_for_unauthenticated_callers_and_another_is_answered() {
     let mut dta = Dta::unlocked("strangers");
     // Strangers get 256 KiB. An unsigned request holds 32 KiB until its reply is sent.
     dta.restart_proxy_with("request_memory_mib = 1\n");

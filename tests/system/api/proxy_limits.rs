@@ -185,7 +185,7 @@ fn a_connection_that_is_idle_is_closed_over_http2_too() {
 }
 
 #[test]
-fn one_address_gets_its_part_of_the_connections_and_another_is_served() {
+fn one_address_gets_its_connection_quota_and_another_is_served() {
     let dta = limited(
         "crowd",
         "max_connections = 40\nmax_connections_per_address = 12\n",

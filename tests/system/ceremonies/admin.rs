@@ -128,7 +128,8 @@ pub fn as_strs(flags: &[String]) -> Vec<&str> {
 }
 
 #[test]
-fn the_so_pin_is_asked_for_by_a_plan_with_an_admin_set_and_a_wrong_one_costs_nothing_but_a_try() {
+fn the_so_pin_is_asked_for_by_a_plan_with_an_admin_set_and_a_wrong_one_costs_nothing_but_an_attempt()
+ {
     let dta = planned_dta("sopin");
     let printed = run_ceremony(&dta, &[]).failed(2);
     assert!(printed.contains("pass --so-pin-file"), "{printed}");
@@ -659,7 +660,7 @@ fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
 }
 
 #[test]
-fn a_reset_with_a_wrong_user_pin_warns_and_leaves_no_try_spent() {
+fn a_reset_with_a_wrong_user_pin_warns_and_leaves_no_attempt_spent() {
     let dta = initialised_dta("doubt");
     crate::common::write_private(&dta.hsm.pin_file(), "00000000");
 

@@ -420,7 +420,7 @@ impl DtaWithDomainSet {
 }
 
 #[test]
-fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_recorded() {
+fn the_recovery_quorum_opens_every_key_version_without_the_hsm_and_its_report_is_recorded() {
     let mut world = DtaWithDomainSet::found("realm");
     world.dta.start();
     world.unlock();

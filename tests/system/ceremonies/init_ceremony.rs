@@ -149,7 +149,7 @@ mod smoke {
 }
 
 #[test]
-fn the_screens_of_a_founding_ceremony_are_the_golden_ones() {
+fn the_screens_of_an_initial_ceremony_are_the_golden_ones() {
     let dta = planned_dta("golden");
     let mut printed = String::new();
     let mut shown = |command: &str, output: CommandOutput| {
@@ -205,7 +205,7 @@ fn a_suite_that_the_plan_does_not_name_is_given_to_no_customer() {
 }
 
 #[test]
-fn the_script_is_printed_and_words_go_both_ways() {
+fn the_script_is_printed_and_fingerprints_go_both_ways() {
     let dta = planned_dta("script");
     let text = run_in_dir(&dta, "ceremony script plan.toml").ok();
     assert!(text.contains("Exception sheets"), "{text}");

@@ -342,7 +342,7 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
 }
 
 #[test]
-fn strangers_cannot_fill_poison_or_silence_a_session() {
+fn unauthenticated_callers_cannot_fill_poison_or_silence_a_session() {
     let mut dta = Dta::initialise("junk", 2, 3);
     let stranger = Dta::initialise("junk", 2, 3);
     dta.start();

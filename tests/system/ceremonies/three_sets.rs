@@ -72,7 +72,7 @@ fn domain_share(dta: &Dta, index: u8) -> String {
 }
 
 #[test]
-fn the_screens_of_a_founding_with_three_sets_are_the_golden_ones() {
+fn the_screens_of_an_initial_ceremony_with_three_sets_are_the_golden_ones() {
     let dta = planned_dta("three");
     let mut printed = String::new();
     let mut shown = |command: &str, output: CommandOutput| {

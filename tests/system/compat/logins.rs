@@ -32,7 +32,7 @@ fn the_group_of_a_release_opens_with_its_login_and_its_machines() {
 }
 
 #[test]
-fn the_backup_folders_of_a_release_bring_its_sites_back() {
+fn the_backup_folders_of_a_release_bring_its_instances_back() {
     for (fixture, checks) in fixtures("-folders") {
         holds("open-folders.sh", &fixture, None, checks);
     }

@@ -110,7 +110,7 @@ const DAEMON: &str = r#"
 "#;
 
 #[test]
-fn a_test_locks_unlocks_and_rotates_as_the_page_says_and_touches_no_real_site() {
+fn a_test_locks_unlocks_and_rotates_as_the_page_says_and_touches_no_real_instance() {
     let page = commands_for_tests();
     let [_, lock, unlock, rotate, ..] = Vec::from_iter(page.lines())[..] else {
         panic!("{page}");

@@ -89,7 +89,7 @@ fn two_servers_with_the_shares_of_two_d_tas_log_a_device_in_and_lock_it() {
 }
 
 #[test]
-fn two_servers_with_two_parts_of_three_log_a_device_in_and_lock_it() {
+fn two_servers_with_two_threshold_shares_of_three_log_a_device_in_and_lock_it() {
     let [one, two, three] = ["one", "two", "three"].map(Dta::unlocked);
     let customer = TestCustomer::register(&[&one, &two], "shop");
     let members = [&one, &two, &three];

@@ -530,7 +530,7 @@ mod smoke {
 }
 
 #[test]
-fn a_revocation_holds_whoever_was_away_restored_or_added() {
+fn a_revocation_holds_whoever_was_down_restored_or_added() {
     let ([east, north, mut west], customer) = group_of_three();
     let south = solo("south");
     let [first, second, third] = [(); 3].map(|()| new_identity());

@@ -91,7 +91,7 @@ impl EarlierReleaseDta {
 }
 
 #[test]
-fn the_page_opens_what_0_5_0_stored_and_writes_a_key_and_a_history_as_0_5_0_did() {
+fn the_page_opens_what_0_5_0_stored_and_writes_a_key_and_a_checkpoint_file_as_0_5_0_did() {
     let fixture = EarlierReleaseDta::start();
     fixture.sh("dta session open --minutes 60; dta session request --out request.txt");
     let alice = fixture.answer_task("alice");

@@ -364,7 +364,7 @@ fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_appro
 }
 
 #[test]
-fn the_page_and_dta_keep_one_history() {
+fn the_page_and_dta_keep_one_checkpoint_file() {
     let (dta, mut task) = asking("history");
     let page = &mut NativePageDriver::default();
     let history = task.key.with_added_extension("seen");
@@ -423,7 +423,8 @@ fn the_page_and_dta_keep_one_history() {
 }
 
 #[test]
-fn a_set_of_an_earlier_release_needs_the_manifests_words_until_the_history_names_its_epoch() {
+fn a_set_of_an_earlier_release_needs_the_manifests_fingerprint_until_the_checkpoint_file_names_its_epoch()
+ {
     const WORDS: &str = "The fingerprint (24 words)";
     let (dta, genesis) = asking("older");
     let mut task = with_an_unmarked_set(&dta, &genesis);
@@ -572,7 +573,7 @@ fn a_request_of_a_later_release_asks_for_a_newer_tool_from_the_place_on_the_card
 }
 
 #[test]
-fn both_tools_name_a_shares_d_ta_and_kind_and_show_the_same_words() {
+fn both_tools_name_a_shares_d_ta_and_kind_and_show_the_same_fingerprint() {
     // The names have the words that the label's parts are told apart by.
     let dta = Dta::initialise("my-domain", 1, 1);
     let page = &mut NativePageDriver::default();

@@ -22,7 +22,7 @@ fn a_wrong_hsm_pin_is_said_with_what_to_do() {
 }
 
 #[test]
-fn an_authority_whose_hsm_is_away_starts_sealed_and_says_so() {
+fn an_authority_whose_hsm_is_down_starts_sealed_and_says_so() {
     let mut dta = Dta::initialise("away", 1, 1);
     dta.start_authority();
     assert_eq!(dta.status()["state"], "sealed");

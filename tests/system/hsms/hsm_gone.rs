@@ -59,7 +59,7 @@ fn count(dta: &Dta, event: &str) -> usize {
 }
 
 #[test]
-fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so() {
+fn an_hsm_that_is_declared_gone_has_no_key_to_destroy_and_the_log_says_who_said_so() {
     let PendingDestructionFixture {
         mut dta,
         mut second,

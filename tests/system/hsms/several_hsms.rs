@@ -579,7 +579,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
 }
 
 #[test]
-fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_destroyed() {
+fn keys_of_an_hsm_that_was_removed_while_it_was_down_are_pending_until_they_are_destroyed() {
     let mut dta = Dta::unlocked("debtor");
     let mut second = started_hsm();
     let socket = second.socket();

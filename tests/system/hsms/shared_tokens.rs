@@ -74,7 +74,7 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
 }
 
 #[test]
-fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_key() {
+fn an_hsm_that_still_has_a_key_to_destroy_does_not_come_back_and_stays_known_by_its_node_key() {
     let dta = Dta::unlocked("revenant");
     let mut second = started_hsm();
     let directory = tempfile::tempdir().unwrap();

@@ -513,7 +513,7 @@ fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_o
 }
 
 #[test]
-fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() {
+fn an_initialisation_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() {
     let directory = directory();
     let root = directory.path();
     for name in ["ann", "ben"] {
@@ -695,7 +695,7 @@ fn init_shows_its_steps_with_verbose_or_if_it_cannot_write_the_log() {
 }
 
 #[test]
-fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_same_command() {
+fn an_initialisation_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_same_command() {
     for step in ["[12/16]", "[15/16]", "The D-TA is initialised"] {
         let directory = directory();
         let root = directory.path();

@@ -165,7 +165,8 @@ fn the_auditor_is_shown_the_accepted_fork(dta: &Dta, acme: &TestCustomer) {
 }
 
 #[test]
-fn a_damaged_line_in_a_holders_history_stops_no_unlock_and_the_auditor_is_told_its_number() {
+fn a_damaged_line_in_a_holders_checkpoint_file_stops_no_unlock_and_the_auditor_is_told_its_number()
+{
     let (dta, _) = dta_with_customer();
     let record = format!("{}.seen", dta.key_name(1));
     // Each command, and the number of the line that it damages. After the third, that line is still valid JSON.
@@ -526,7 +527,7 @@ fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
 }
 
 #[test]
-fn strangers_get_only_proofs_and_a_customer_only_its_own_entries() {
+fn unauthenticated_callers_get_only_proofs_and_a_customer_only_its_own_entries() {
     let (dta, acme) = dta_with_customer();
     let other = TestCustomer::register(&[&dta], "other");
     acme.fetch().ok();

@@ -415,7 +415,7 @@ fn after_an_ordinary_life_a_fork_is_found() {
 }
 
 #[test]
-fn after_an_ordinary_life_a_thief_is_found() {
+fn after_an_ordinary_life_an_attacker_is_found() {
     live(quarter(3), true, PlantedAttack::Theft);
 }
 

@@ -13,7 +13,7 @@ use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{CommandOutput, ServerProcess, free_port, wait_for};
 
 #[test]
-fn a_failed_integration_is_an_event_and_app_set_mends_it() {
+fn a_failed_integration_is_an_event_and_app_set_fixes_it() {
     let instance = LoginInstance::start();
     let secret = instance.add_app("shop --redirect https://shop.example/back --group staff");
     let file = format!("{ETC}/verifier.toml");

@@ -23,7 +23,7 @@ fn standing(instance: &LoginInstance, name: &str) -> String {
 }
 
 #[test]
-fn a_full_or_failing_database_costs_no_right_pin_a_try() {
+fn a_full_or_failing_database_costs_no_right_pin_an_attempt() {
     let mut instance = LoginInstance::prepare("https")
         .with_postgres(true)
         .running();
@@ -183,7 +183,7 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
 }
 
 #[test]
-fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_it() {
+fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_fixes_it() {
     let instance = LoginInstance::prepare("https").with_postgres(false);
     let port = free_port();
     let mut cluster = TestPostgresCluster::create(port);

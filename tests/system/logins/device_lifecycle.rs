@@ -57,7 +57,7 @@ mod smoke {
 }
 
 #[test]
-fn fifty_guesses_at_once_and_kills_between_cost_three_tries_and_win_nothing() {
+fn fifty_guesses_at_once_and_kills_between_cost_three_attempts_and_win_nothing() {
     let mut instance = LoginInstance::start();
     instance.add_enrolled_user("alice");
     let sign_in = json!({ "to": "sign-in" });

@@ -311,7 +311,7 @@ fn pair() -> ([(TestPostgresCluster, u16); 2], String) {
 }
 
 #[test]
-fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
+fn a_fail_over_to_a_synchronous_standby_loses_no_attempt_and_no_revocation() {
     let ([(primary, first), (standby, second)], ca) = pair();
     primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter2'");
     primary.sql("postgres", "CREATE DATABASE login OWNER dta");

@@ -276,7 +276,7 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
 }
 
 #[test]
-fn a_stock_clients_signature_is_checked_once_and_counts_as_a_try() {
+fn a_stock_clients_signature_is_checked_once_and_counts_as_an_attempt() {
     let instance = LoginInstance::start();
     serve_miracl_clients(&instance);
     let MiraclTestDevice {

@@ -94,7 +94,7 @@ fn with_log_events_the_verifier_logs_each_sign_in_as_a_line_of_json() {
 }
 
 #[test]
-fn a_balancers_error_page_is_no_break_in_and_hides_none() {
+fn a_balancers_error_page_is_no_compromise_and_hides_none() {
     for (first, exit, printed) in [
         (502, 1, "502 Bad Gateway"),
         (200, 4, "these files differ: /\n"),

@@ -92,7 +92,7 @@ pub(super) fn assert_device_moves(instance: &LoginInstance, name: &str) {
 }
 
 #[test]
-fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
+fn a_device_moves_at_its_next_login_unless_a_d_ta_is_down() {
     let mut instance = LoginInstance::start();
     instance.add_enrolled_user("ann");
     instance.add_enrolled_user("ben");

@@ -142,7 +142,7 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
 }
 
 #[test]
-fn a_new_signing_key_finds_what_a_thief_did_an_hour_before_it_came() {
+fn a_new_signing_key_finds_what_an_attacker_did_an_hour_before_it_came() {
     let mut instance = LoginInstance::start();
     use_stolen_key(&instance);
     instance.verifier = None;

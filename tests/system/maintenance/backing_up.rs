@@ -84,7 +84,8 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
 }
 
 #[test]
-fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_nothing() {
+fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_backup_loses_nothing()
+{
     let world = TestDeployment::new();
     let east = world.dta("east");
     east.sh(&format!(
@@ -282,7 +283,7 @@ fn memory_is_no_place_for_a_copy_and_a_disk_of_the_machine_is_not_off_site() {
 }
 
 #[test]
-fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
+fn a_person_is_asked_before_a_reshare_while_the_off_site_copy_is_failing() {
     let world = TestDeployment::new();
     let east = world.dta("east");
     east.sh(
@@ -337,7 +338,7 @@ fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
 }
 
 #[test]
-fn an_hsm_that_cannot_be_backed_up_needs_a_domain_set_or_a_second_hsm() {
+fn an_hsm_that_cannot_be_backed_up_needs_a_recovery_quorum_or_a_second_hsm() {
     let world = TestDeployment::new();
     let east = world.dta("east");
     let label = json(east.sh("dta hsm list --json"))["hsms"][0]["key"].take();
@@ -443,7 +444,7 @@ fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
 }
 
 #[test]
-fn only_a_drilled_domain_set_stands_in_for_the_seal_key_and_the_pin() {
+fn only_a_drilled_recovery_quorum_stands_in_for_the_seal_key_and_the_pin() {
     let world = TestDeployment::new();
     let dora = "--holder-key ../dora.holder --passphrase-file ../pass";
     world

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_corrected_flag_takes_effect_before_the_founding_and_is_refused_after_it() {
+fn a_corrected_flag_takes_effect_before_the_initial_ceremony_and_is_refused_after_it() {
     let world = TestDeployment::new();
     let mut east = world.machine("east", "east");
     east.sh("for name in ann ben dora xena yves; do dta holder new $name --passphrase-file ../pass; done

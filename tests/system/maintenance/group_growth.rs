@@ -154,7 +154,8 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
 }
 
 #[test]
-fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_words_were_heard() {
+fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_fingerprints_were_heard()
+ {
     let world = TestDeployment::new();
     let [east, west, north] = ["east", "west", "north"].map(|name| world.dta(name));
     let (mut login, begin) = world.login_to_be(&[&east, &west, &north]);

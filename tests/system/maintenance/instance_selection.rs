@@ -4,7 +4,7 @@ use super::{TestDeployment, assert_output_contains};
 use crate::instances::guided_setup::{WAITING, json, start};
 
 #[test]
-fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
+fn each_verb_finds_its_instance_by_name_and_never_guesses_among_several() {
     let world = TestDeployment::new();
     let east = world.dta("east");
     let dta = |line: &str| east.sh(&format!("dta {line} --root ."));

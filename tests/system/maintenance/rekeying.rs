@@ -306,7 +306,7 @@ fn six_commands_after_a_theft(
 }
 
 #[test]
-fn six_commands_shut_a_thief_out_of_a_verifier_on_postgres() {
+fn six_commands_shut_an_attacker_out_of_a_verifier_on_postgres() {
     let cluster = sql::harness::TestPostgresCluster::shared();
     six_commands_after_a_theft(
         &TestDeployment::new(),

@@ -789,7 +789,8 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
 }
 
 #[test]
-fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_an_earlier_site() {
+fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_fixes_an_earlier_instance()
+{
     let world = TestDeployment::new();
     let east = world.dta("east");
     let west = world.dta("west");

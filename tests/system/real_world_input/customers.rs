@@ -49,7 +49,7 @@ fn configuration_key_and_list_give_the_same_however_they_were_saved() {
 }
 
 #[test]
-fn a_key_of_any_form_is_taken_or_the_suggested_command_mends_it() {
+fn a_key_of_any_form_is_taken_or_the_suggested_command_fixes_it() {
     let dta = Dta::unlocked("forms");
     let public = "openssl pkey -in key -passin pass:secret -pubout -out key.pub";
     let forms = [

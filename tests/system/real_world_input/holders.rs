@@ -57,7 +57,7 @@ fn the_papers_of_a_ceremony_verify_however_they_were_saved() {
 }
 
 #[test]
-fn approvals_count_out_of_a_directory_and_a_mail_and_for_a_plan_that_windows_saved() {
+fn approvals_count_out_of_a_directory_and_an_email_and_for_a_plan_that_windows_saved() {
     let dta = Dta::before_the_ceremony("approved", 2, 3);
     dta.sh(r#"set -- holders/*.pub
         dta ceremony plan --authority east --m 1 --holder-pub $1 --approver-pub $2 --approver-pub $3 --hsm-config $HSM >plan.toml

@@ -156,7 +156,7 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
 }
 
 #[test]
-fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
+fn a_second_hsm_that_is_down_is_named_and_nothing_is_changed() {
     let mut pair = TwoHsmDta::new("away");
     let serial = pair.serial();
     pair.second.kill();
@@ -244,7 +244,7 @@ pub fn filtering_socket(at: &Path, hsm: PathBuf, words: &[&str]) -> Arc<AtomicBo
 }
 
 #[test]
-fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
+fn what_a_second_hsm_missed_is_pending_and_reported_until_it_is_back() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("gate.sock");
     let second = started_hsm();
@@ -322,7 +322,7 @@ fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_do
 }
 
 #[test]
-fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_named() {
+fn an_impostor_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_named() {
     let pair = TwoHsmDta::new("stranger");
     let serial = pair.serial();
     // The token looks the same, but holds a different node key.
@@ -342,7 +342,7 @@ fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_
 }
 
 #[test]
-fn a_d_ta_whose_hsm_is_away_at_the_start_finds_out_later_which_node_it_is() {
+fn a_d_ta_whose_hsm_is_down_at_the_start_finds_out_later_which_node_it_is() {
     let mut pair = TwoHsmDta::new("late");
     pair.second.kill();
     pair.go_over_to_the_second();

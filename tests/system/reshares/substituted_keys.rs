@@ -137,7 +137,8 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
 }
 
 #[test]
-fn another_key_under_a_persons_name_is_noticed_by_that_person_and_by_words_that_nobody_needs() {
+fn another_key_under_a_persons_name_is_noticed_by_that_person_and_by_a_fingerprint_that_nobody_needs()
+ {
     let dta = unlocked_dta(1);
     sh(&dta, "plan; open").ok();
     assert_contains(
@@ -155,7 +156,7 @@ fn another_key_under_a_persons_name_is_noticed_by_that_person_and_by_words_that_
 }
 
 #[test]
-fn at_a_terminal_mistyped_words_are_asked_for_again_and_the_right_ones_are_never_shown() {
+fn at_a_terminal_a_mistyped_fingerprint_is_asked_for_again_and_the_right_one_is_never_shown() {
     let dta = unlocked_dta(1);
     sh(&dta, "plan; open").ok();
     let line = format!(
@@ -300,7 +301,7 @@ fn the_advisory_finds_a_theft_that_a_later_reshare_has_hidden() {
 }
 
 #[test]
-fn the_advisory_finds_nothing_at_an_honest_site() {
+fn the_advisory_finds_nothing_at_an_honest_instance() {
     let dta = unlocked_dta(1);
     reshare_without_dave(&dta, "plan $(approvers .); approve .");
 
@@ -380,7 +381,7 @@ fn follow_the_advisory(dta: &Dta, drill: &str) -> Vec<String> {
 
 /// Takes the settings from guide/ceremonies/overview.md.
 #[test]
-fn an_operator_without_root_leads_an_unlock_and_a_reshare_by_mail() {
+fn an_operator_without_root_leads_an_unlock_and_a_reshare_by_email() {
     let mut dta = unlocked_dta(1);
     dta.sh("echo 'operator_users = [\"47110\"]' >>authority.toml")
         .ok();

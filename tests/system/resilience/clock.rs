@@ -50,7 +50,7 @@ fn a_short_pause_is_taken_over_and_a_long_one_takes_an_operators_word() {
 }
 
 #[test]
-fn a_start_with_a_clock_that_was_a_year_ahead_is_mended_once_and_for_good() {
+fn a_start_with_a_clock_that_was_a_year_ahead_is_fixed_once_and_for_good() {
     let mut instance = started_ahead("ahead", 365 * 86_400);
     instance.wait_until_issuing();
     instance.dta.set_clock(0);

@@ -104,7 +104,7 @@ fn sighup_takes_a_good_configuration_and_keeps_the_old_one_for_a_bad_one() {
 }
 
 #[test]
-fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_stranger() {
+fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_unauthenticated_caller() {
     let (requests, restarts) = if std::env::var_os("DTA_TEST_LONG").is_some() {
         (10_000, 20)
     } else {

@@ -137,7 +137,7 @@ fn a_recovery_at_the_terminal_shows_the_golden_screens() {
 }
 
 #[test]
-fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_command_it_names_works()
+fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_attempt_by_the_command_it_names_works()
  {
     let mut fixture = RecoverableDta::lost("again");
     // Each recovery here takes the token from the one before.

@@ -21,7 +21,7 @@ fn opened(key_file: &Path) -> HolderSecrets {
 }
 
 #[test]
-fn in_a_founding_a_holders_key_is_gone_when_the_next_is_called() {
+fn in_an_initial_ceremony_a_holders_key_is_gone_when_the_next_is_called() {
     let dta = Dta::before_the_ceremony("traces", 2, 3);
     let mut terminal = dta.ceremony("vt100");
 

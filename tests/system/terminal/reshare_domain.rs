@@ -5,7 +5,7 @@ use super::*;
 use crate::reshares::reshare_driver::ReshareDriver;
 
 #[test]
-fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
+fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
     let dta = Dta::unlocked("called");
     let plan = ReshareDriver::new(&dta, 1, 1).with_domain(2, &["dave", "gina"]);
     plan.write_plan();

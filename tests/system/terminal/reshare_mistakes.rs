@@ -289,7 +289,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
 }
 
 #[test]
-fn a_page_of_a_new_share_is_read_back_again_after_a_slip() {
+fn a_page_of_a_new_share_is_read_back_again_after_a_mistake() {
     let dta = Dta::unlocked("slip");
     let plan = ReshareDriver::new(&dta, 1, 1);
     plan.write_plan();

@@ -60,7 +60,7 @@ fn a_witness_key_signs_no_checkpoint_in_the_name_of_the_log() {
 }
 
 #[test]
-fn each_change_by_an_operator_is_logged_before_its_answer_and_none_takes_over_a_customer() {
+fn each_change_by_an_operator_is_logged_before_its_answer_and_none_compromises_a_customer() {
     let dta = Dta::unlocked("east");
     let acme = TestCustomer::register(&[&dta], "acme");
     let operator = TestCustomer::register(&[], "own");

@@ -234,7 +234,7 @@ fn a_removed_hsm_keeps_its_keys_until_the_log_is_signed() {
 }
 
 #[test]
-fn an_owed_key_is_destroyed_or_given_up_only_by_the_owner_and_between_changes() {
+fn a_key_pending_destruction_is_destroyed_or_given_up_only_by_the_owner_and_between_changes() {
     let rig = owed_a_key();
     let finish = || rig.perform(OperatorOp::HsmFinish { socket: None });
     let give_up = || rig.with_flaw(&rig.spare, Unplugged, || declare_gone(&rig, "spare"));
@@ -259,7 +259,7 @@ fn an_owed_key_is_destroyed_or_given_up_only_by_the_owner_and_between_changes() 
 }
 
 #[test]
-fn an_hsm_that_may_still_have_an_owed_key_is_neither_given_up_nor_added_again() {
+fn an_hsm_that_may_still_have_a_key_to_destroy_is_neither_given_up_nor_added_again() {
     let rig = owed_a_key();
     let give_up = || declare_gone(&rig, "spare");
     let add = || rig.perform(rig.open_hsm_change_op(Add, &rig.spare.token_choice()));

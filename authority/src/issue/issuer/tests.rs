@@ -82,7 +82,7 @@ async fn bodies_that_never_end_take_no_more_memory_than_there_are_places() {
 }
 
 #[tokio::test]
-async fn strangers_that_fill_their_places_keep_no_customer_out() {
+async fn unauthenticated_callers_that_fill_their_queue_keep_no_customer_out() {
     let authority = StateFixture::new().into_authority();
     let mut waiting = futures_util::stream::FuturesUnordered::new();
     for _ in 0..MAX_REQUESTS {
@@ -306,7 +306,8 @@ fn soon() -> Instant {
 }
 
 #[tokio::test]
-async fn an_order_for_which_the_controller_is_not_free_in_time_comes_to_nothing_and_says_so() {
+async fn a_signed_request_for_which_the_controller_is_not_free_in_time_comes_to_nothing_and_says_so()
+ {
     let authority = StateFixture::new().into_authority();
     let order = order(&authority, &"ab".repeat(32));
     let held = authority.controller.block_permits(&order).unwrap();
@@ -330,7 +331,7 @@ async fn an_order_for_which_the_controller_is_not_free_in_time_comes_to_nothing_
 }
 
 #[tokio::test]
-async fn an_order_whose_time_is_over_when_the_controller_is_free_is_refused() {
+async fn a_signed_request_whose_time_is_over_when_the_controller_is_free_is_refused() {
     let authority = StateFixture::new().into_authority();
     let mut order = order(&authority, &"ab".repeat(32));
     order.signed.expires = unix_seconds() - SKEW_SECONDS - 1;
@@ -410,7 +411,7 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
 }
 
 #[test]
-fn an_order_is_refused_if_its_sender_lost_the_right_while_it_waited() {
+fn a_signed_request_is_refused_if_its_sender_lost_the_right_while_it_waited() {
     use operator_protocol::operator::OperatorOp;
 
     let authority = StateFixture::new().into_authority();

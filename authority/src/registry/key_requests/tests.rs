@@ -50,7 +50,7 @@ fn add(
 type KeyRequestEdit = fn(&mut KeyRequest);
 
 #[test]
-fn a_key_order_holds_only_here_and_now_and_as_it_was_signed() {
+fn a_key_request_holds_only_here_and_now_and_as_it_was_signed() {
     let rig = AuthorityRig::unlocked();
     let signer = rig.add_customer("acme", Suite::Ro).unwrap();
     let good = order(&rig, &fresh_key());
@@ -96,7 +96,7 @@ fn a_key_order_holds_only_here_and_now_and_as_it_was_signed() {
 }
 
 #[test]
-fn a_key_order_needs_a_signer_of_that_customer_who_is_valid_and_has_the_roles() {
+fn a_key_request_needs_a_signer_of_that_customer_who_is_valid_and_has_the_roles() {
     let rig = AuthorityRig::unlocked();
     let first = rig.add_customer("acme", Suite::Ro).unwrap();
     let of_beta = rig.add_customer("beta", Suite::Ro).unwrap();
@@ -156,7 +156,7 @@ fn a_key_order_needs_a_signer_of_that_customer_who_is_valid_and_has_the_roles() 
 }
 
 #[test]
-fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
+fn a_key_request_is_approved_only_by_the_approvers_of_the_last_ceremony() {
     let rig = AuthorityRig::unlocked();
     rig.add_customer("acme", Suite::Ro).unwrap();
     let text = order(&rig, &fresh_key()).to_text();

@@ -122,7 +122,7 @@ fn the_holders_stay_the_same_until_the_session_of_a_split_expires() {
 }
 
 #[test]
-fn a_part_needs_a_suite_that_both_the_manifest_and_the_policy_allow() {
+fn a_threshold_share_needs_a_suite_that_both_the_manifest_and_the_policy_allow() {
     let suites = |controller: &Controller| seen(controller, "acme", |this| this.suites.clone());
 
     // This manifest also allows NU, but the policy does not.
@@ -195,7 +195,7 @@ fn order_for(this: &split::LocalMemberState<'_>) -> SplitOrder {
 }
 
 #[test]
-fn the_holders_are_asked_anew_for_another_order_or_other_names() {
+fn the_holders_are_asked_anew_for_another_proposal_or_other_names() {
     let rig = with_customers();
     let controller = rig.controller();
     let acme = "acme".parse().unwrap();

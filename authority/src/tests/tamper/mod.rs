@@ -48,7 +48,7 @@ impl TamperTrial {
 }
 
 #[test]
-fn a_new_domain_set_owes_a_drill_at_once() {
+fn a_new_recovery_quorum_needs_a_drill_at_once() {
     let status = InstanceWithHistory::initialise()
         .unlocked()
         .unwrap()

@@ -337,7 +337,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
 }
 
 #[test]
-fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them() {
+fn a_request_and_an_answer_survive_email_and_nothing_else_is_taken_for_them() {
     let fixture = HsmChangeFixture::new(&[]);
     let request = ManifestChangeRequest {
         session: fixture.session.clone(),

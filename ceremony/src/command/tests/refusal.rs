@@ -72,7 +72,7 @@ fn no_copy_goes_on_paper_with_neither_a_key_nor_a_passphrase() {
 }
 
 #[test]
-fn a_key_order_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
+fn a_key_request_is_approved_only_in_its_time_and_under_a_plan_for_holders() {
     let fixture = ReshareFixture::new((2, 2), (2, 2));
     let approver = unknown_holder();
     let folder = CommandFolder::with_key(&approver);

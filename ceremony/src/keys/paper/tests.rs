@@ -262,7 +262,7 @@ fn a_changed_page_fails_its_checksum_and_does_not_open_with_a_new_one() {
 }
 
 #[test]
-fn no_page_is_sealed_to_a_hardware_key() {
+fn no_page_is_encrypted_to_a_hardware_key() {
     let dealt = DtaWithHolders::new(2, 2);
     let sealed = PaperShare::encrypt(
         &dealt.shares[0],

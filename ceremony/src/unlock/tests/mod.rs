@@ -85,7 +85,7 @@ fn a_duplicate_is_named_and_counts_once() {
 }
 
 #[test]
-fn a_stranger_is_refused_before_anything_is_opened() {
+fn an_unknown_signer_is_refused_before_anything_is_decrypted() {
     let fixture = SessionFixture::new(2, 3);
     let other = SessionFixture::new(2, 3);
     let mut session = fixture.open();

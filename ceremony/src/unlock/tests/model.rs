@@ -353,7 +353,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn no_reachable_state_opens_with_fewer_than_m_or_heeds_a_stranger() {
+    fn no_reachable_state_opens_with_fewer_than_m_or_heeds_an_unknown_signer() {
         let mut sizes = vec![(1, 1), (1, 2), (2, 2), (2, 3)];
         if std::env::var_os("DTA_TEST_LONG").is_some() {
             sizes.extend([(1, 3), (3, 3), (1, 4), (2, 4), (3, 4), (4, 4)]);

@@ -210,7 +210,7 @@ fn neither_a_late_process_nor_a_lost_file_takes_the_checkpoint_back() {
 }
 
 #[test]
-fn a_strangers_checkpoint_is_believed_from_no_source() {
+fn an_unknown_signers_checkpoint_is_believed_from_no_source() {
     let [fixture, stranger] = [CheckpointFixture::new(), CheckpointFixture::new()];
     let foreign = stranger.note(grown(FIRST));
     stranger.show(grown(FIRST)).unwrap();

@@ -536,7 +536,7 @@ async fn a_dta_that_cannot_be_reached_is_named() {
 }
 
 #[tokio::test]
-async fn a_reply_that_is_open_or_sealed_to_somebody_else_is_not_used() {
+async fn a_reply_that_is_plain_or_encrypted_to_somebody_else_is_not_used() {
     let error = client_share_under(DtaMisbehaviour::Open).await;
     assert!(matches!(error, DtaError::Form(_)), "{error}");
     for misbehaviour in [

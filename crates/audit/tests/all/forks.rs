@@ -81,7 +81,7 @@ fn a_forked_anchor_of_any_age_stops_the_start() {
 }
 
 #[test]
-fn no_reader_takes_the_right_root_under_a_strangers_signature() {
+fn no_reader_takes_the_right_root_under_an_unknown_keys_signature() {
     let fixture = LogFixture::with_anchor();
     let key = &fixture.node.key;
     let log = fixture.create();

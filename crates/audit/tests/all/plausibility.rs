@@ -259,7 +259,7 @@ fn every_way_of_sealing_forbids_every_kind_of_issuing() {
 }
 
 #[test]
-fn a_log_is_founded_or_recovered_only_at_its_beginning_and_begins_sealed() {
+fn a_log_is_initialised_or_recovered_only_at_its_beginning_and_begins_sealed() {
     let founded = AuditEvent::CeremonyInit {
         authority: Hex([7; 32]),
         name: "east".to_owned(),

@@ -384,11 +384,11 @@ fn an_older_copy_in_the_anchor_directory_is_compared_by_the_tiles_or_the_journal
     assert!(matches!(error, OpenLogError::Tiles(_)), "{error}");
 }
 
-/// An open log with shards that were closed at 10 and at 20 entries, and its keepsakes of 5, 10 and 15 entries. The
-/// tiles end at 15, as they do just after the second shard is closed.
+/// An open log with shards that were closed at 10 and at 20 entries, and its HSM checkpoints at 5, 10 and 15 entries.
+/// The tiles end at 15, as they do just after the second shard is closed.
 fn just_closed(fixture: &LogFixture) -> (AuditLog, Vec<Vec<u8>>) {
     let log = fixture.create();
-    let mut keepsakes = Vec::new();
+    let mut checkpoints = Vec::new();
     for size in [5, 10, 15] {
         append_up_to(&log, size);
         if size == 10 {
@@ -396,7 +396,7 @@ fn just_closed(fixture: &LogFixture) -> (AuditLog, Vec<Vec<u8>>) {
         } else {
             fixture.checkpoint(&log);
         }
-        keepsakes.push(log.hsm_checkpoint());
+        checkpoints.push(log.hsm_checkpoint());
     }
     let earlier = fixture.copy();
 
@@ -406,14 +406,14 @@ fn just_closed(fixture: &LogFixture) -> (AuditLog, Vec<Vec<u8>>) {
     fixture.checkpoint(&log);
     fs::remove_dir_all(fixture.path("tile")).unwrap();
     copy_directory(&earlier.path("tile"), &fixture.path("tile"));
-    (log, keepsakes)
+    (log, checkpoints)
 }
 
 #[test]
-fn a_keepsake_is_found_before_the_closed_shard_has_its_tiles() {
+fn an_hsm_checkpoint_is_found_before_the_closed_shard_has_its_tiles() {
     let fixture = LogFixture::new();
-    let (log, keepsakes) = just_closed(&fixture);
-    for kept in &keepsakes {
+    let (log, checkpoints) = just_closed(&fixture);
+    for kept in &checkpoints {
         log.check_hsm_checkpoint(kept).unwrap();
     }
 
@@ -425,32 +425,32 @@ fn a_keepsake_is_found_before_the_closed_shard_has_its_tiles() {
     ] {
         fs::remove_dir_all(folder).unwrap();
     }
-    for kept in &keepsakes {
+    for kept in &checkpoints {
         log.check_hsm_checkpoint(kept).unwrap();
     }
 }
 
 #[test]
-fn a_spare_hsms_keepsake_of_an_archived_shard_needs_the_tiles() {
+fn a_spare_hsms_checkpoint_of_an_archived_shard_needs_the_tiles() {
     let fixture = LogFixture::new();
-    let (log, keepsakes) = just_closed(&fixture);
+    let (log, checkpoints) = just_closed(&fixture);
     fs::remove_dir_all(shard(&fixture, 0)).unwrap();
-    log.check_hsm_checkpoint(&keepsakes[0]).unwrap();
+    log.check_hsm_checkpoint(&checkpoints[0]).unwrap();
 
     let fixture = LogFixture::new();
-    let (log, keepsakes) = just_closed(&fixture);
+    let (log, checkpoints) = just_closed(&fixture);
     fs::remove_dir_all(shard(&fixture, 0)).unwrap();
     fs::remove_dir_all(fixture.path("tile")).unwrap();
-    log.check_hsm_checkpoint(&keepsakes[1]).unwrap();
-    let error = log.check_hsm_checkpoint(&keepsakes[0]).unwrap_err();
+    log.check_hsm_checkpoint(&checkpoints[1]).unwrap();
+    let error = log.check_hsm_checkpoint(&checkpoints[0]).unwrap_err();
     assert!(error.to_string().contains("cannot be checked"), "{error}");
     assert!(!error.contradicts_checkpoint());
 }
 
 #[test]
-fn a_keepsake_refuses_a_forked_rewritten_cut_or_missing_shard_that_has_no_tiles() {
+fn an_hsm_checkpoint_refuses_a_forked_rewritten_cut_or_missing_shard_that_has_no_tiles() {
     let fixture = LogFixture::new();
-    let (log, keepsakes) = just_closed(&fixture);
+    let (log, checkpoints) = just_closed(&fixture);
     let other = LogFixture::filled(12, 0);
     let (fork, _) = other.open().unwrap();
     let error = log
@@ -461,10 +461,10 @@ fn a_keepsake_refuses_a_forked_rewritten_cut_or_missing_shard_that_has_no_tiles(
         "{error}"
     );
 
-    // Both changes lie after the entries that the keepsake covers.
+    // Both changes lie after the entries that the checkpoint covers.
     let journal = shard(&fixture, 10).join("journal");
     let refusal = || {
-        log.check_hsm_checkpoint(&keepsakes[2])
+        log.check_hsm_checkpoint(&checkpoints[2])
             .unwrap_err()
             .to_string()
     };

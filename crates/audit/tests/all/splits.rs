@@ -152,7 +152,7 @@ fn the_splits_of_an_honest_dealer_and_of_a_new_member_are_possible() {
 }
 
 #[test]
-fn a_part_is_impossible_unless_an_operator_joined_its_split_since_the_last_unlock() {
+fn a_threshold_share_is_impossible_unless_an_operator_joined_its_split_since_the_last_unlock() {
     let why = format!("a threshold share was stored from split {SPLIT}, which no operator joined");
     for before in [
         vec![],
@@ -188,7 +188,7 @@ fn a_dealing_is_impossible_without_m_unused_signatures_in_an_open_session() {
 }
 
 #[test]
-fn a_finish_is_impossible_without_its_part_unless_the_log_may_lack_the_entry() {
+fn a_finish_is_impossible_without_its_threshold_share_unless_the_log_may_lack_the_entry() {
     let why = format!("split {SPLIT} was finished, but gave this D-TA no threshold share");
     assert_only_last_impossible(&[joined(SPLIT, None), finished()], &why);
     assert_only_last_impossible(&[joined(ANOTHER, None), stored(ANOTHER), finished()], &why);

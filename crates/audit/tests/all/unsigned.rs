@@ -55,7 +55,7 @@ fn nothing_is_appended_after_the_last_entry() {
 }
 
 #[test]
-fn a_keepsake_refuses_a_shorter_log_and_a_fork_and_takes_every_later_state() {
+fn an_hsm_checkpoint_detects_a_truncated_or_forked_log() {
     let fixture = LogFixture::filled(3, 0);
     let older = fixture.copy();
     let (log, _) = fixture.open().unwrap();

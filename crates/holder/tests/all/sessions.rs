@@ -47,7 +47,7 @@ fn a_session_must_be_of_its_manifest_its_node_its_purpose_and_its_time() {
 }
 
 #[test]
-fn a_request_must_continue_the_holders_history() {
+fn a_request_must_continue_the_holders_checkpoint_file() {
     let instance = InMemoryInstance::initialise();
     let id = instance.chain.authority_id();
     let second = instance.draft(instance.plan()).manifest;
@@ -216,7 +216,7 @@ fn without_a_share_only_a_known_manifest_is_trusted_and_remembered() {
 }
 
 #[test]
-fn a_share_that_pins_no_manifest_needs_a_history_of_its_own_set() {
+fn a_share_that_pins_no_manifest_needs_a_checkpoint_file_of_its_own_set() {
     let instance = InMemoryInstance::initialise();
     let id = instance.chain.authority_id();
     let mut draft = instance.draft(instance.plan());

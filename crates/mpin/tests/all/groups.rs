@@ -79,7 +79,7 @@ fn any_t_parties_give_the_whole_and_fewer_do_not_on_both_backends() {
 }
 
 #[test]
-fn t_parties_deal_the_same_whole_to_a_new_group_whose_parts_do_not_fit_the_old() {
+fn t_parties_deal_the_same_whole_to_a_new_group_whose_threshold_shares_do_not_fit_the_old() {
     let whole: MasterSecret = MasterSecret::random().unwrap();
     let old = whole.deal(&LagrangeWeight::one(), 2, 3).unwrap().values;
     let deal =
@@ -160,7 +160,7 @@ fn a_share_is_the_sum_of_its_two_points() {
 }
 
 #[test]
-fn values_that_cancel_give_neither_a_part_nor_a_polynomial() {
+fn values_that_cancel_give_neither_a_threshold_share_nor_a_polynomial() {
     // Among the numbers 1 and 2, the weight of 2 is -1.
     let minus = |value| {
         secret::<Blst>(value)

@@ -141,7 +141,7 @@ fn each_server_holds_a_login_to_its_own_policy_and_day() {
 }
 
 #[test]
-fn a_server_says_nothing_about_a_pin_until_it_has_stored_the_try() {
+fn a_server_says_nothing_about_a_pin_until_it_has_stored_the_attempt() {
     let alice = MpinFixture::new(Suite::Ro);
     let servers = servers(&alice);
     let asked = Cell::new(0);
@@ -219,7 +219,7 @@ fn a_dishonest_server_gains_nothing_by_echoing_or_replaying() {
 }
 
 #[test]
-fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_try() {
+fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_attempt() {
     against_each_honest_server(|alice, honest, place| {
         // He wants to see whether a second guess would have fitted the honest server's MAC.
         let own = own_server(alice, place);

@@ -395,7 +395,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_near_and_other_words_are_not() {
+    fn typos_are_near_and_other_words_are_not() {
         assert_eq!(nearest("sign-key", &["name", "sign_key"]), Some("sign_key"));
         assert_eq!(nearest("holder", &["m", "n", "holders"]), Some("holders"));
         assert_eq!(nearest("pin", &["token_label", "token_serial"]), None);

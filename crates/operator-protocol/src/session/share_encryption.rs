@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_key_of_small_order_is_not_sealed_to() {
+    fn a_session_key_of_small_order_is_not_encrypted_to() {
         let session = SessionHash::from_signed_bytes(b"here");
         assert!(
             encrypt(

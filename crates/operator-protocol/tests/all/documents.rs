@@ -48,7 +48,7 @@ fn a_set_confirmation_holds_for_one_holder_and_one_kind_of_set() {
 }
 
 #[test]
-fn a_drill_report_needs_m_different_holders_of_the_current_domain_set() {
+fn a_drill_report_needs_m_different_holders_of_the_current_recovery_quorum() {
     let InMemoryInstance { chain, unlock } = InMemoryInstance::initialise();
     let report = DrillReport {
         v: FormatVersion1,
@@ -114,7 +114,7 @@ fn a_transcript_is_signed_only_by_the_named_node_of_the_named_manifest() {
 }
 
 #[test]
-fn consent_is_asked_only_for_a_sound_order_in_which_this_d_ta_deals() {
+fn consent_is_asked_only_for_a_sound_proposal_in_which_this_d_ta_deals() {
     let valid = ValidInput::new(split_request(), |it| {
         SplitConsentRequest::from_armour(it.to_armour().as_bytes())
     });
@@ -130,7 +130,7 @@ fn consent_is_asked_only_for_a_sound_order_in_which_this_d_ta_deals() {
 }
 
 #[test]
-fn a_consent_to_a_split_covers_the_session_the_order_and_the_names() {
+fn a_consent_to_a_split_covers_the_session_the_proposal_and_the_names() {
     let request = split_request();
     let hash = request.hash();
     let valid = ValidInput::new(request, |it| {

@@ -54,7 +54,7 @@ fn outside_the_subgroup() -> CommitmentHex {
 }
 
 #[test]
-fn a_false_order_is_not_even_offered_to_the_operator() {
+fn a_false_proposal_is_not_even_offered_to_the_operator() {
     let cases: [(Change<SplitOrder>, &str, Option<usize>); 24] = [
         (
             |order| order.members[2].node_keys = vec![order.members[2].node_keys[0].clone(); 17],
@@ -169,7 +169,7 @@ fn a_false_order_is_not_even_offered_to_the_operator() {
 }
 
 #[test]
-fn an_order_must_fit_the_parts_that_a_member_has() {
+fn a_proposal_must_fit_the_threshold_shares_that_a_member_has() {
     let mut fixture = SplitFixture::new();
     let first = fixture.first_order();
     fixture.collect_readies(&first);
@@ -214,7 +214,7 @@ fn an_order_must_fit_the_parts_that_a_member_has() {
 }
 
 #[test]
-fn an_operator_joins_only_the_order_and_the_parties_that_were_agreed() {
+fn an_operator_joins_only_the_proposal_and_the_parties_that_were_agreed() {
     let cases: [(Change<Vec<Vec<AttestedMember>>>, &str); 8] = [
         (|parties| drop(parties.pop()), "is not assigned to a party"),
         (|parties| parties.push(parties[1].clone()), "is named twice"),
@@ -344,7 +344,7 @@ fn negated(point: CommitmentHex) -> CommitmentHex {
 }
 
 #[test]
-fn a_false_dealing_gives_no_part() {
+fn a_false_dealing_gives_no_threshold_share() {
     let mut fixture = SplitFixture::new();
     let order = fixture.first_order();
     let good = fixture.collect_dealings(&order);
@@ -438,7 +438,7 @@ fn a_dealer_who_tells_members_different_things_gets_nothing_wiped() {
 }
 
 #[test]
-fn nobody_keeps_a_part_until_all_have_proven_theirs() {
+fn nobody_keeps_a_threshold_share_until_all_have_proven_theirs() {
     let mut fixture = SplitFixture::new();
     let order = fixture.first_order();
     let good = fixture.collect_readies(&order);
@@ -492,7 +492,7 @@ fn nobody_keeps_a_part_until_all_have_proven_theirs() {
 }
 
 #[test]
-fn nothing_is_wiped_unless_all_have_kept_their_parts_within_the_hour() {
+fn nothing_is_wiped_unless_all_have_kept_their_threshold_shares_within_the_hour() {
     let mut fixture = SplitFixture::new();
     let order = fixture.first_order();
     let ready = fixture.collect_readies(&order);
@@ -582,7 +582,7 @@ fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
 }
 
 #[test]
-fn an_order_has_the_node_key_that_signs_and_none_that_is_unknown() {
+fn a_proposal_has_the_node_key_that_signs_and_none_that_is_unknown() {
     let mut fixture = SplitFixture::new();
     let [signer, spare, foreign] =
         [0, 3, 4].map(|at| MemberNodeKey(fixture.dtas[at].node.verifying_key().clone()));
@@ -652,7 +652,7 @@ fn an_offer_that_has_expired_cannot_be_joined() {
 }
 
 #[test]
-fn joining_and_opening_count_for_one_order_only() {
+fn joining_and_opening_count_for_one_proposal_only() {
     let mut fixture = SplitFixture::new();
     let [earlier, order] = [(); 2].map(|()| fixture.first_order());
     let stale = fixture.collect_openings(&earlier);
@@ -733,7 +733,7 @@ fn every_round_checks_the_signatures_of_its_messages() {
 }
 
 #[test]
-fn dealings_that_make_one_part_the_whole_key_are_refused() {
+fn dealings_that_make_one_threshold_share_the_whole_key_are_refused() {
     let mut fixture = SplitFixture::new();
     let order = fixture.order(3, &[(0, 1), (1, 2), (2, 3)], &[0, 1]);
     let good = fixture.collect_dealings(&order);
@@ -780,7 +780,7 @@ fn signatures_sealed_values_and_proofs_name_all_that_they_are_for() {
 }
 
 #[test]
-fn a_part_is_recalled_by_its_own_version_and_wipes_no_part_of_another_key() {
+fn a_threshold_share_is_recalled_by_its_own_version_and_wipes_none_of_another_key() {
     let mut fixture = SplitFixture::new();
     let order = fixture.first_order();
     fixture.collect_readies(&order);

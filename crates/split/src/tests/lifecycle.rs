@@ -101,7 +101,7 @@ fn the_last_two_rounds_need_no_memory_and_no_order_in_time() {
 }
 
 #[test]
-fn an_order_and_its_key_are_forgotten_when_it_expires() {
+fn a_proposal_and_its_key_are_forgotten_when_it_expires() {
     let mut fixture = SplitFixture::new();
     let order = fixture.first_order();
     fixture.collect_openings(&order);
@@ -113,7 +113,7 @@ fn an_order_and_its_key_are_forgotten_when_it_expires() {
 }
 
 #[test]
-fn finishing_wipes_older_parts_with_what_they_replace_and_never_newer_ones() {
+fn finishing_wipes_older_threshold_shares_with_what_they_replace_and_never_newer_ones() {
     let mut fixture = SplitFixture::new();
     let first = fixture.first_order();
     let first = fixture.collect_readies(&first);

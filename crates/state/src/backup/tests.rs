@@ -114,7 +114,7 @@ fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
 }
 
 #[test]
-fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
+fn only_a_backup_with_a_threshold_share_has_version_2_and_it_opens_and_restores() {
     let BackupFixture {
         world,
         mut state,
@@ -143,7 +143,7 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
 }
 
 #[test]
-fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
+fn a_threshold_share_with_its_proposal_raises_the_versions_of_the_database_and_its_backups() {
     let BackupFixture {
         world,
         mut state,

@@ -171,7 +171,7 @@ fn the_escrow_of_the_log_key_cannot_be_exchanged_unnoticed() {
 }
 
 #[test]
-fn a_reshare_keeps_the_escrows_and_one_with_a_new_domain_set_makes_every_one_anew() {
+fn a_reshare_keeps_the_escrows_and_one_with_a_new_recovery_quorum_makes_every_one_anew() {
     let EscrowFixture {
         world,
         mut state,
@@ -220,7 +220,7 @@ fn a_reshare_keeps_the_escrows_and_one_with_a_new_domain_set_makes_every_one_ane
 }
 
 #[test]
-fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refused() {
+fn without_a_recovery_quorum_nothing_is_escrowed_and_an_impossible_domain_key_is_refused() {
     let world = TestKeyMaterial::new();
     let directory = tempfile::tempdir().unwrap();
     let mut state = world.create(&directory.path().join("dta")).unwrap();
@@ -284,7 +284,7 @@ fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
 }
 
 #[test]
-fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
+fn no_file_holds_an_escrow_to_a_dismissed_recovery_quorum() {
     let EscrowFixture {
         world,
         mut state,

@@ -220,7 +220,7 @@ fn finished_at(registry: &CustomerRegistry, version: MasterKeyVersion) -> Option
 }
 
 #[test]
-fn a_part_is_the_next_master_key_with_the_secret_that_it_was_given() {
+fn a_threshold_share_is_the_next_master_key_with_the_secret_that_it_was_given() {
     let RotationFixture { state, key, .. } = &mut open();
     let secret = MasterSecret::random().unwrap();
     let bytes = secret.to_be_bytes();
@@ -236,7 +236,7 @@ fn a_part_is_the_next_master_key_with_the_secret_that_it_was_given() {
 }
 
 #[test]
-fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_part_live() {
+fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_threshold_share_live() {
     let RotationFixture { state, key, .. } = &mut open();
     for replaces in [Some(1), None, None] {
         add_part(state, key, replaces);
@@ -271,7 +271,7 @@ fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_part_live() {
 }
 
 #[test]
-fn a_finish_that_wipes_the_live_key_makes_its_part_live() {
+fn a_finish_that_wipes_the_live_key_makes_its_threshold_share_live() {
     let RotationFixture { state, key, .. } = &mut open();
     add_part(state, key, None);
     add_part(state, key, None);
@@ -300,7 +300,7 @@ fn a_finish_that_names_a_key_out_of_service_changes_nothing() {
 }
 
 #[test]
-fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
+fn a_threshold_share_and_the_key_that_it_will_replace_are_retired_only_by_force() {
     let RotationFixture { state, key, .. } = &mut open();
     add_part(state, key, Some(1));
     let before = state.unlock(key).unwrap();
@@ -324,7 +324,7 @@ fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
 }
 
 #[test]
-fn a_key_that_no_part_replaces_is_retired_as_usual() {
+fn a_key_that_no_threshold_share_replaces_is_retired_as_usual() {
     let RotationFixture { state, key, .. } = &mut open();
     add_part(state, key, None);
     let change = state.retire_master_key(key, &bank(), k(1), now()).unwrap();

@@ -101,7 +101,7 @@ fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_reco
 }
 
 #[test]
-fn without_a_domain_set_or_with_another_key_a_backup_does_not_open() {
+fn without_a_recovery_quorum_or_with_another_key_a_backup_does_not_open() {
     let RecoveryFixture { backup, .. } = lost_of(TestKeyMaterial::new());
     let other = TestKeyMaterial::with_domain();
     let key = other.domain_key(&other.chain());
@@ -117,7 +117,7 @@ fn without_a_domain_set_or_with_another_key_a_backup_does_not_open() {
 }
 
 #[test]
-fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
+fn a_successor_that_is_no_recovery_or_changes_the_recovery_quorum_makes_no_state() {
     let RecoveryFixture {
         world,
         backup,
@@ -156,7 +156,7 @@ fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
 }
 
 #[test]
-fn a_recovery_needs_the_domain_sets_signatures_the_same_domain_set_and_the_new_key() {
+fn a_recovery_needs_the_recovery_quorums_signatures_the_same_recovery_quorum_and_the_new_key() {
     let RecoveryFixture {
         world,
         backup,

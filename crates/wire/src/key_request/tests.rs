@@ -22,7 +22,7 @@ fn order(key: &VerifyingKey) -> KeyRequest {
 }
 
 #[test]
-fn an_order_is_written_in_one_way_which_never_changes() {
+fn a_key_request_is_written_in_one_way_which_never_changes() {
     let key =
         VerifyingKey::from_hex("d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a")
             .unwrap();
@@ -44,7 +44,7 @@ fn an_order_is_written_in_one_way_which_never_changes() {
 }
 
 #[test]
-fn an_order_holds_under_the_key_that_signed_it_and_no_other() {
+fn a_key_request_holds_under_the_key_that_signed_it_and_no_other() {
     for algorithm in [
         SignatureAlgorithm::Ed25519,
         SignatureAlgorithm::EcdsaP256Sha256,
@@ -127,7 +127,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
 }
 
 #[test]
-fn an_order_has_its_time() {
+fn a_key_request_has_its_time() {
     let key_request = order(pair().verifying_key());
     assert_eq!(key_request.check_time(NOW), Ok(()));
     assert_eq!(key_request.check_time(NOW - 300), Ok(()));

@@ -33,7 +33,7 @@ fn a_reply_opens_for_its_key_its_request_and_its_d_ta_only() {
 }
 
 #[test]
-fn the_same_reply_is_never_sealed_to_the_same_bytes() {
+fn the_same_reply_is_never_encrypted_to_the_same_bytes() {
     let key = RecipientKey::derive(&[1; 32]);
     let seal = || SealedReply::seal(&key.public(), &context(), BODY).unwrap();
     assert_ne!(seal().enc, seal().enc);
@@ -41,7 +41,7 @@ fn the_same_reply_is_never_sealed_to_the_same_bytes() {
 }
 
 #[test]
-fn a_recipient_of_small_order_is_not_sealed_to() {
+fn a_recipient_of_small_order_is_not_encrypted_to() {
     // The points of order 1, 2, 4 and 8 (RFC 7748, section 6.1), least significant byte first.
     for point in [
         "0000000000000000000000000000000000000000000000000000000000000000",

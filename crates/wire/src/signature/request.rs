@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_names_no_key_or_two_is_a_strangers() {
+    fn a_request_that_names_no_key_or_two_is_unauthenticated() {
         let input = r#"dta=("@method");keyid="acme-1""#;
         assert_eq!(claimed(&[]), None);
         for unreadable in [

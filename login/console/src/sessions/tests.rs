@@ -249,7 +249,7 @@ async fn a_form_counts_only_for_the_member_and_the_browser_that_it_was_shown_to(
 }
 
 #[tokio::test]
-async fn a_waiting_order_needs_its_own_ticket_once_and_a_login_that_was_for_its_review() {
+async fn a_waiting_command_needs_its_own_ticket_once_and_a_login_that_was_for_its_review() {
     let fixture = ConsoleFixture::new();
     let (cookie, session) = fixture.enter("hedy", "/", "").await;
     let keep = || {

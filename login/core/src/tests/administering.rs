@@ -93,7 +93,7 @@ fn terms(table: Value) -> AppSettingsPatch {
 }
 
 #[test]
-fn the_help_desk_gives_no_administrators_order_and_cannot_touch_one() {
+fn the_help_desk_gives_no_administrators_command_and_cannot_touch_one() {
     let fixture = full_instance();
     let (_, desk) = new_console_user(&fixture, "hedy", &["desk"]);
     let (ada, _) = new_console_user(&fixture, "ada", &["root"]);
@@ -241,7 +241,7 @@ fn a_new_name_or_address_passes_for_nobody_elses() {
 }
 
 #[test]
-fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
+fn a_command_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
     let fixture = full_instance();
     let (_, token) = new_console_user(&fixture, "ada", &["root"]);
     let allow = |id, user_request| order_app(&fixture, &token, id, &user_request);

@@ -89,7 +89,7 @@ fn with_address(address: &str) -> UserUpdate {
 }
 
 #[test]
-fn every_mail_to_the_address_names_its_giver_and_ends_with_her_right() {
+fn every_email_to_the_address_names_its_giver_and_ends_with_her_right() {
     let ways: [fn(&LoginFixture) -> SecretText; 4] = [
         |fixture| ask_on_the_page(fixture).unwrap(),
         |fixture| {
@@ -144,7 +144,7 @@ fn every_mail_to_the_address_names_its_giver_and_ends_with_her_right() {
 }
 
 #[test]
-fn a_visitors_mail_keeps_its_own_rules_and_spares_the_members_invitation() {
+fn a_visitors_email_keeps_its_own_rules_and_spares_the_members_invitation() {
     let fixture = full_instance();
     let (_, token) = hedy_adds_neo(&fixture);
     let shown = (fixture.login()).change_user_as_member(

@@ -114,7 +114,7 @@ fn the_page_gets_the_whole_keys_token_whichever_member_lies_and_names_it() {
 }
 
 #[test]
-fn the_page_refuses_too_few_good_numbers_and_parts_of_another_key() {
+fn the_page_refuses_too_few_good_numbers_and_threshold_shares_of_another_key() {
     let mut group = ThresholdKeyFixture::new();
     let message = group
         .enrol(vec![group.good(1), group.good(1), group.wrong(2)])
@@ -153,7 +153,7 @@ fn a_split_keeps_the_masters_id_and_needs_the_whole_server_share() {
 }
 
 #[test]
-fn only_what_was_revoked_here_is_owed_again() {
+fn only_what_was_revoked_here_is_pending_again() {
     let fixture = LoginFixture::new();
     let [lost, listed, replaced] =
         ["ann", "bob", "eve"].map(|name| fixture.enrol(&fixture.invite(name)).name.id());

@@ -50,7 +50,8 @@ fn compare(fixture: &LoginFixture, name: &str, requests: Vec<LoggedDtaRequest>) 
 }
 
 #[test]
-fn only_an_unnoted_request_under_the_sites_key_since_its_notes_began_is_unknown_and_only_once() {
+fn only_an_unnoted_request_under_the_instances_key_since_its_notes_began_is_unknown_and_only_once()
+{
     let fixture = begun();
     fixture
         .login()

@@ -74,7 +74,7 @@ fn answer_by(
 }
 
 #[test]
-fn a_forged_login_id_needs_the_devices_own_key_and_costs_its_owner_no_try() {
+fn a_forged_login_id_needs_the_devices_own_key_and_costs_its_owner_no_attempt() {
     let fixture = LoginFixture::new();
     let phone = fixture.enrol(&fixture.invite("ann"));
     let mpin_id = Some(phone.name.mpin_id);

@@ -197,7 +197,7 @@ fn the_help_desk_changes_neither_its_members_nor_a_protected_group() {
 }
 
 #[test]
-fn only_a_members_fresh_token_for_the_console_gives_orders() {
+fn only_a_members_fresh_token_for_the_console_gives_commands() {
     let fixture = full_instance();
     let hedy = SignedInMember::of(&fixture);
     let member = |token: &SecretText| {

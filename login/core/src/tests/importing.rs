@@ -257,7 +257,7 @@ fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
 }
 
 #[test]
-fn a_user_whose_revocation_is_owed_is_not_removed() {
+fn a_user_whose_revocation_is_pending_is_not_removed() {
     let fixture = LoginFixture::new();
     let device = fixture.enrol(&fixture.invite("ann")).name;
     fixture
@@ -416,7 +416,7 @@ fn a_group_is_the_same_with_its_accent_apart_and_a_person_may_have_a_thousand() 
 }
 
 #[test]
-fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_site_uses() {
+fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_instance_uses() {
     let mut fixture = LoginFixture::new();
     let mut list = people(2);
     let mut groups_after = |fixture: &LoginFixture, listed: [&[&str]; 2]| {

@@ -85,7 +85,7 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
 }
 
 #[test]
-fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
+fn email_enrols_only_a_first_device_unless_recovery_is_on() {
     let mut fixture = LoginFixture::new();
     fixture.user("alice");
     let asks =
@@ -180,7 +180,7 @@ fn a_request_that_sends_no_email_is_an_event_with_its_reason() {
 }
 
 #[test]
-fn strangers_cause_only_so_many_events_about_unsent_invitations() {
+fn unauthenticated_callers_cause_only_so_many_events_about_unsent_invitations() {
     let fixture = LoginFixture::new();
     let names = Vec::from_iter((0..210).map(|number| format!("u{number}")));
     for name in &names {

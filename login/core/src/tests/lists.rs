@@ -154,7 +154,7 @@ fn an_operators_texts_need_known_keys_and_blanks() {
 }
 
 #[test]
-fn a_mail_has_the_head_that_strict_servers_want() {
+fn an_email_has_the_head_that_strict_servers_want() {
     let mut fixture = LoginFixture::new();
     fixture.settings.site_name = Some("Bücherei".to_owned());
     let person = UserUpdate {

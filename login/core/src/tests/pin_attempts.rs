@@ -41,7 +41,7 @@ fn a_device_that_is_revoked_during_the_pairing_stays_revoked() {
 }
 
 #[test]
-fn of_two_tries_that_read_the_same_row_one_is_granted() {
+fn of_two_attempts_that_read_the_same_row_one_is_granted() {
     let (fixture, phone) = alice();
     let login = fixture.login();
     let before = login.store.device(phone.name.id()).unwrap().unwrap();
@@ -56,7 +56,7 @@ fn of_two_tries_that_read_the_same_row_one_is_granted() {
 }
 
 #[test]
-fn the_try_is_in_the_database_while_the_pairing_is_computed() {
+fn the_attempt_is_in_the_database_while_the_pairing_is_computed() {
     let (fixture, phone) = alice();
     let attempts = || fixture.count_rows("device WHERE wrong_in_a_row = 1");
     let counted = counted(&fixture, &phone);
@@ -66,7 +66,7 @@ fn the_try_is_in_the_database_while_the_pairing_is_computed() {
 }
 
 #[test]
-fn a_late_refund_takes_back_its_own_try_and_no_other() {
+fn a_late_refund_takes_back_its_own_attempt_and_no_other() {
     let (fixture, phone) = alice();
     let slip = |refusal| assert_refusal(fixture.type_pin(&phone, 1, SIGN_IN), refusal);
     let after_refunds = || {
@@ -156,7 +156,7 @@ fn whoever_knows_an_mpin_id_and_its_public_key_locks_nobody_out() {
 }
 
 #[test]
-fn neither_midnight_nor_a_late_answer_costs_a_try() {
+fn neither_midnight_nor_a_late_answer_costs_an_attempt() {
     let (fixture, phone) = alice();
     let late = fixture.answer(&phone, 1, SIGN_IN).unwrap();
     fixture.advance_clock(DAY - 1);

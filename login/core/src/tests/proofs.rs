@@ -14,7 +14,7 @@ fn unproven(fixture: &LoginFixture, phone: &TestPhone, pin: u32) -> Result<Succe
 }
 
 #[test]
-fn a_wrong_proof_gets_one_refusal_for_every_pin_and_costs_no_try() {
+fn a_wrong_proof_gets_one_refusal_for_every_pin_and_costs_no_attempt() {
     let fixture = LoginFixture::new();
     let phone = fixture.enrol(&fixture.invite("bob"));
     let another = fixture.answer(&phone, RIGHT_PIN, SIGN_IN).unwrap().proof;

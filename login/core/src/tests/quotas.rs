@@ -74,7 +74,7 @@ fn a_user_enrols_a_hundred_times_a_month_but_an_operator_can_always_invite() {
 }
 
 #[test]
-fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
+fn unauthenticated_callers_email_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
     let mut fixture = LoginFixture::new();
     let asked = (0..30).filter(|number| {
         let user = fixture.user(&format!("u{number}"));
@@ -117,7 +117,7 @@ fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
 }
 
 #[test]
-fn an_invitation_that_a_killed_command_did_not_mail_goes_out_after_the_restart() {
+fn an_invitation_that_a_killed_command_did_not_email_goes_out_after_the_restart() {
     let fixture = LoginFixture::new();
     let invitation = fixture
         .login()
@@ -143,7 +143,7 @@ fn an_invitation_that_a_killed_command_did_not_mail_goes_out_after_the_restart()
 }
 
 #[test]
-fn strangers_store_little_from_one_network_and_little_in_all() {
+fn unauthenticated_callers_store_little_from_one_network_and_little_in_all() {
     let mut fixture = full_instance();
     let public = RegisteredApp {
         id: "spa".to_owned(),
@@ -203,7 +203,7 @@ fn strangers_store_little_from_one_network_and_little_in_all() {
 }
 
 #[test]
-fn one_network_cannot_cause_all_the_complaints_of_a_site() {
+fn one_network_cannot_cause_all_the_complaints_of_an_instance() {
     let mut fixture = LoginFixture::new();
     let apps = (0..5).map(|number| RegisteredApp {
         id: format!("app{number}"),

@@ -120,7 +120,7 @@ fn nothing_that_a_person_sees_or_receives_grows_in_a_month() {
 }
 
 #[test]
-fn an_import_mails_again_only_after_a_failure_or_to_a_new_address() {
+fn an_import_emails_again_only_after_a_failure_or_to_a_new_address() {
     let fixture = full_instance();
     let mut people = listed(&["cyd", "dan"]);
     fixture.invite("dan");

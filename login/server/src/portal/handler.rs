@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_must_name_the_site_or_the_portals_own_port() {
+    fn a_host_must_name_the_instance_or_the_portals_own_port() {
         let own: Origin = "https://login.example:8443".parse().unwrap();
         assert!(host_matches("LOGIN.example:8443", &own) && host_matches("login.example", &own));
         for host in [

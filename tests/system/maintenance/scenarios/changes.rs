@@ -50,7 +50,7 @@ struct ChangeScenario {
 }
 
 #[test]
-fn whenever_the_doctor_is_content_the_copy_restores_every_key_customer_and_holder() {
+fn whenever_the_doctor_passes_the_off_site_backup_restores_every_key_customer_and_holder() {
     let mut rng = SeededRng::new();
     // In the gate, two short lives share the chapters.
     let (rounds, length) = if is_long_run() {

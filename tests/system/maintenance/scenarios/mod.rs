@@ -69,7 +69,7 @@ fn the_disks_and_the_token_go_back_after_the_holders_have_ended_a_restore() {
 }
 
 #[test]
-fn any_loss_may_follow_any_slip_with_or_without_a_domain_set() {
+fn any_loss_may_follow_any_mistake_with_or_without_a_recovery_quorum() {
     // The other lives have no recovery quorum.
     let slips = [HumanMistake::OwnHsmAdded, HumanMistake::ClosedHsmEnv];
     LossScenario::begin(ScenarioSets::UnlockAndDomain).live(&slips, Loss::Machine);

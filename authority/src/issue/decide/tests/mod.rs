@@ -342,7 +342,7 @@ fn whoever_revokes_is_told_whose_keys_get_round_it_with_suite_milagro() {
 }
 
 #[test]
-fn a_reply_is_sealed_to_the_recipient_for_that_very_request() {
+fn a_reply_is_encrypted_to_the_recipient_for_that_very_request() {
     let open = DecisionFixture::new(StateFixture::new());
     let recipient = RecipientKey::derive(&[1; 32]);
     let body = format!(r#"{{"recipient":"{}"}}"#, recipient.public());
@@ -440,7 +440,7 @@ mod tickets;
 mod time_permits;
 
 #[test]
-fn a_customer_with_its_part_of_the_revocations_gets_no_more_and_others_have_room() {
+fn a_customer_with_its_quota_of_revocations_gets_no_more_and_others_have_room() {
     let mut open = DecisionFixture::new(StateFixture::new());
     let revoke = format!(r#"{{"identity":"{IDENTITY}"}}"#);
     let fill = |open: &mut DecisionFixture, customer: &str, number: u64| {

@@ -89,7 +89,7 @@ fn refused(decision: RequestDecision) -> (ProblemType, String) {
 }
 
 #[test]
-fn a_ticket_gives_its_share_sealed_to_the_device_and_the_log_says_by_what() {
+fn a_ticket_gives_its_share_encrypted_to_the_device_and_the_log_says_by_what() {
     let fixture = TicketFixture::new();
     let text = fixture.sign(&fixture.ticket());
     let body = fixture.body();
@@ -300,7 +300,7 @@ fn a_page_redeems_a_ticket_from_an_origin_of_its_customer_only() {
 }
 
 #[test]
-fn a_thief_without_the_devices_key_cannot_spend_its_ticket() {
+fn an_attacker_without_the_devices_key_cannot_spend_its_ticket() {
     let fixture = TicketFixture::new();
     let head = head_of(&fixture.sign(&fixture.ticket()));
     let attacker = enrol_sealed(&RecipientKey::derive(&[2; 32]).public());

@@ -79,7 +79,7 @@ fn no_field_of_a_one_time_key_can_be_changed() {
 
 /// Shows that the simulated operator is strong enough to steal.
 #[test]
-fn without_the_words_the_operator_gets_every_key_that_its_owner_does_not_check() {
+fn without_fingerprints_the_operator_gets_every_key_that_its_owner_does_not_check() {
     let people = ReshareParticipants::new();
     let operator = ReshareParticipants::new();
     let honest = ReshareAttempt::honest(&people, &operator);
@@ -114,7 +114,7 @@ fn without_the_words_the_operator_gets_every_key_that_its_owner_does_not_check()
 }
 
 #[test]
-fn a_plan_writes_no_history_and_only_a_checked_share_is_recorded_as_dealt() {
+fn a_plan_writes_no_checkpoint_file_and_only_a_checked_share_is_recorded_as_dealt() {
     let people = ReshareParticipants::new();
     let operator = ReshareParticipants::new();
     let honest = ReshareAttempt::honest(&people, &operator);

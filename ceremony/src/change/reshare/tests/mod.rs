@@ -295,7 +295,7 @@ fn a_share_that_is_not_the_own_new_one_is_not_confirmed() {
 }
 
 #[test]
-fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_key() {
+fn a_new_recovery_quorum_needs_the_word_of_all_its_holders_and_its_shares_give_the_key() {
     let mut fixture = ReshareFixture::new((1, 1), (1, 1));
     let person = |name: &str| HolderSecrets::generate(&name.parse().unwrap()).unwrap();
     let people = [person("dora"), person("dan")];

@@ -394,7 +394,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_a_stranger() {
+    fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_an_unknown_signer() {
         let mut sizes = vec![
             ((1, 1), (1, 2)),
             ((1, 1), (2, 2)),

@@ -281,7 +281,7 @@ fn each_false_statement_about_a_reshare_is_named() {
 }
 
 #[test]
-fn a_new_domain_set_needs_a_valid_confirmation_from_each_holder() {
+fn a_new_recovery_quorum_needs_a_valid_confirmation_from_each_holder() {
     let mut fixture = room();
     let holders =
         ["dora", "emil"].map(|name| HolderSecrets::generate(&name.parse().unwrap()).unwrap());

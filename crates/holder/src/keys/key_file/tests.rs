@@ -137,7 +137,7 @@ fn an_older_key_opens_although_its_passphrase_was_not_normalised() {
 }
 
 #[test]
-fn a_tagged_recipient_goes_with_any_plugin_and_is_sealed_to_without_one() {
+fn a_tagged_recipient_goes_with_any_plugin_and_is_encrypted_to_without_one() {
     use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
     use bech32::{Bech32, ByteIterExt, Fe32IterExt, Hrp};
     let point = PrivateKey::generate(&ECDH_P256)

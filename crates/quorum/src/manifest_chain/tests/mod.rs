@@ -102,7 +102,7 @@ fn a_signature_for_another_purpose_is_refused() {
 }
 
 #[test]
-fn an_extra_signature_of_a_stranger_is_refused_even_when_enough_are_good() {
+fn an_extra_signature_by_an_unknown_key_is_refused_even_when_enough_are_good() {
     let mut signed = good_genesis();
     let mut extra = signed.signatures[0].clone();
     extra.index = ShareIndex::new(4).unwrap();

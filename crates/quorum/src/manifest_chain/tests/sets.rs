@@ -62,7 +62,7 @@ impl ThreeSetFixture {
 }
 
 #[test]
-fn a_new_epoch_keeps_the_domain_set_or_gives_it_a_fresh_one() {
+fn a_new_epoch_keeps_the_recovery_quorum_or_gives_it_a_fresh_one() {
     let rng = &mut rng(1);
     let mut fixture = world(rng);
     let kept = fixture.next(rng);
@@ -201,7 +201,7 @@ fn a_recovery_is_signed_by_the_domain_holders_and_by_nobody_else() {
 }
 
 #[test]
-fn without_a_domain_set_nobody_recovers_and_genesis_is_no_recovery() {
+fn without_a_recovery_quorum_nobody_recovers_and_genesis_is_no_recovery() {
     let rng = &mut rng(4);
     let (chain, _) = crate::testing::genesis(2, 3, rng);
     let epoch = Epoch::GENESIS.next().unwrap();

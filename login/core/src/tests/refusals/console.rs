@@ -9,7 +9,7 @@ use crate::tests::gate::rewrite_user;
 use crate::{HOUR, LoginRefusal, SecretText, User};
 
 #[test]
-fn a_login_that_a_phone_has_approved_gives_no_orders() {
+fn a_login_that_a_phone_has_approved_gives_no_commands() {
     let mut fixture = full_instance();
     fixture.change_app("console", |console| console.phone = true);
     let phone = fixture.enrol_user("hedy", &["desk"]);
@@ -58,7 +58,7 @@ fn reminders_and_acknowledgements_need_an_administrator_with_a_fresh_pin() {
 }
 
 #[test]
-fn whoever_may_not_give_an_order_does_not_learn_from_it_that_a_name_is_taken() {
+fn whoever_may_not_give_a_command_does_not_learn_from_it_that_a_name_is_taken() {
     let fixture = full_instance();
     let (_, desk) = new_console_user(&fixture, "hedy", &["desk"]);
     let kim = fixture.user("kim").id;
@@ -89,7 +89,7 @@ fn whoever_may_not_give_an_order_does_not_learn_from_it_that_a_name_is_taken() {
 }
 
 #[test]
-fn an_order_holds_only_for_the_secret_or_the_address_that_its_giver_saw() {
+fn a_command_holds_only_for_the_secret_or_the_address_that_its_giver_saw() {
     let fixture = full_instance();
     let (_, root) = new_console_user(&fixture, "ada", &["root"]);
     let login = fixture.login();
@@ -166,7 +166,7 @@ fn a_right_that_is_gone_is_noticed_at_each_use_even_if_nothing_was_ended() {
 }
 
 #[test]
-fn a_mail_to_a_members_address_needs_the_tenure_in_which_it_was_given() {
+fn an_email_to_a_members_address_needs_the_tenure_in_which_it_was_given() {
     let fixture = full_instance();
     let (hedy, token) = new_console_user(&fixture, "hedy", &["desk"]);
     let login = fixture.login();

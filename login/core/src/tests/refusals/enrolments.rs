@@ -119,7 +119,7 @@ fn an_applications_invitation_needs_may_enrol_and_leads_only_to_a_registered_add
 }
 
 #[test]
-fn a_users_shares_permits_and_text_messages_stop_at_their_budgets() {
+fn a_users_shares_permits_and_text_messages_stop_at_their_quotas() {
     let fixture = LoginFixture::new();
     let kim = fixture.user("kim").id;
     let login = fixture.login();

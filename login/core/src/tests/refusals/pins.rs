@@ -44,7 +44,7 @@ fn a_login_begins_only_for_today_and_for_a_purpose_that_the_device_may_have() {
 }
 
 #[test]
-fn an_answer_is_counted_only_unaltered_in_its_browser_and_while_its_device_has_tries() {
+fn an_answer_is_counted_only_unaltered_in_its_browser_and_while_its_device_has_attempts() {
     let (fixture, phone, _) = kim();
     let browser = new_browser();
     let request = fixture.request(&browser, "shop", &[]).ok();

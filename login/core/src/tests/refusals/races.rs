@@ -34,7 +34,7 @@ fn a_session_that_ends_or_goes_idle_before_the_lock_gets_no_code() {
 }
 
 #[test]
-fn two_guesses_at_the_digits_never_share_a_try_and_two_right_ones_get_one_login() {
+fn two_guesses_at_the_digits_never_share_an_attempt_and_two_right_ones_get_one_login() {
     let (fixture, phone, _) = kim();
     let (request, screen, code) = fixture.screen("shop").unwrap();
     let approved = fixture.type_pin(
@@ -187,7 +187,7 @@ fn a_chain_that_is_revoked_or_cut_before_the_lock_is_dead_and_not_taken_for_stol
 }
 
 #[test]
-fn an_order_is_refused_if_its_giver_is_demoted_or_signed_out_before_the_lock() {
+fn a_command_is_refused_if_its_giver_is_demoted_or_signed_out_before_the_lock() {
     let fixture = full_instance();
     let (ada, token) = new_console_user(&fixture, "ada", &["root", "desk"]);
     fixture.user("newcomer");
