@@ -47,7 +47,7 @@ pub fn reclaim(args: &HsmReclaimArgs) -> Result {
         Some(file) => Some(file.clone()),
         None if args.socket.direct_path().is_none() => Some(
             args.socket
-                .site
+                .instance
                 .find(InstanceKind::Dta)?
                 .config_file("authority"),
         ),

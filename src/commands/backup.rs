@@ -58,7 +58,7 @@ enum BackupCommand {
     )]
     CatchUp {
         #[command(flatten)]
-        site: InstanceArgs,
+        instance: InstanceArgs,
     },
     /// The former name of `dta backup`.
     #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(ANY_INSTANCE_HELP))]
@@ -66,7 +66,7 @@ enum BackupCommand {
         #[arg(long, value_name = "FILE")]
         recovery_key: Option<PathBuf>,
         #[command(flatten)]
-        site: InstanceArgs,
+        instance: InstanceArgs,
     },
 }
 
@@ -90,10 +90,14 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         },
         (Some(BackupCommand::Inspect { file }), _) => inspect(file),
         (Some(BackupCommand::Copied(args)), _) => install::backup::run_copied(args),
-        (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
-        (Some(BackupCommand::Folder { site, recovery_key }), _) => {
-            install::backup::run_backup(site, recovery_key.as_deref(), None)
-        }
+        (Some(BackupCommand::CatchUp { instance }), _) => install::backup::catch_up(instance),
+        (
+            Some(BackupCommand::Folder {
+                instance,
+                recovery_key,
+            }),
+            _,
+        ) => install::backup::run_backup(instance, recovery_key.as_deref(), None),
     }
 }
 

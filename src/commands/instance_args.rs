@@ -29,7 +29,7 @@ pub(super) enum SelectedInstance<'a> {
 impl AnyInstanceArgs {
     /// Unless the command line names a login, any D-TA comes first. A script for a D-TA must never get a login's answer.
     pub(super) fn find(&self) -> Result<SelectedInstance<'_>> {
-        let instance = &self.dta.site;
+        let instance = &self.dta.instance;
         let login = VerifierArgs::new(instance.clone(), self.config.clone());
 
         let is_login = if instance.name.is_some() {
@@ -59,7 +59,7 @@ impl AnyInstanceArgs {
             SelectedInstance::Login(login) if login.explicit_path().is_some() => {
                 Instance::from_config_file(&login.path()?)
             }
-            _ => return Ok(self.dta.site.clone()),
+            _ => return Ok(self.dta.instance.clone()),
         };
 
         let instance = instance.ok_or_else(|| {

@@ -66,7 +66,7 @@ fn run_status(socket: &OperatorSocketArgs) -> Result {
         print!("{}", describe(&report));
     }
 
-    ensure_healthy(&report, &socket.site.command_suffix())
+    ensure_healthy(&report, &socket.instance.command_suffix())
 }
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {

@@ -221,7 +221,7 @@ fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
 
 #[test]
 fn every_command_that_takes_a_path_of_an_instance_takes_its_name_instead() {
-    // The first three make or remove a site and require its name. A witness reads another party's log.
+    // The first three make or remove an instance and require its name. A witness reads another party's log.
     let exempt = [
         "dta init",
         "dta setup",
@@ -276,7 +276,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         hidden.contains(&"dta user acknowledge".to_owned()),
         "{hidden:?}"
     );
-    // These define the hidden commands, or lead through them for a site that is laid out by hand.
+    // These define the hidden commands, or lead through them for an instance that is laid out by hand.
     let may_name = [
         "src/commands/backup.rs",
         "src/tests/command_line.rs",

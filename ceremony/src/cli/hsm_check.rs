@@ -57,7 +57,7 @@ pub struct HsmCheckArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "InstanceArgs"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// The security officer's PIN, to also test whether that PIN can be split among admin holders. The test sets both
     /// PINs to their current values.
     #[arg(long, value_name = "FILE")]
@@ -75,7 +75,7 @@ pub(crate) fn run(args: &HsmCheckArgs) -> Result {
     let directory = tempfile::tempdir().map_err(failed)?;
     let config = match &args.config {
         Some(path) => path.clone(),
-        None if args.module.is_none() => find_hsm_config(&args.site)?,
+        None if args.module.is_none() => find_hsm_config(&args.instance)?,
         None => args.write_config(directory.path()).map_err(failed)?,
     };
 

@@ -8,7 +8,7 @@ use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind};
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatePathArgs {
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// The state directory.
     #[arg(long, value_name = "DIR", requires = "hsm_config", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     state_dir: Option<PathBuf>,
@@ -35,7 +35,7 @@ impl StatePathArgs {
             });
         }
 
-        let instance = self.site.find(InstanceKind::Dta)?;
+        let instance = self.instance.find(InstanceKind::Dta)?;
         Ok(StatePaths {
             state_dir: instance.path_setting("authority", "state_dir")?,
             hsm_config: self

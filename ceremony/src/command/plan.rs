@@ -68,7 +68,7 @@ pub struct CeremonyPlanArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "InstanceArgs", help_heading = cli_support::BY_PATH_HEADING)]
     hsm_config: Option<PathBuf>,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// For a plan with admin holders: the token's current SO PIN, which is used to test the security officer's
     /// permissions.
     #[arg(
@@ -273,7 +273,7 @@ fn report_hsm_plan(args: &CheckPlanArgs, plan: &HsmChangePlan) -> Result {
 fn choose_token(args: &CeremonyPlanArgs) -> Result<PlannedHsmToken> {
     let file = match &args.hsm_config {
         Some(file) => file.clone(),
-        None => find_hsm_config(&args.site)?,
+        None => find_hsm_config(&args.instance)?,
     };
     let config = hsm::Config::read(&file)?;
 

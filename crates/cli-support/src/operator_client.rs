@@ -73,7 +73,7 @@ fn is_a_change(op: &OperatorOp) -> bool {
 #[derive(Debug, clap::Args)]
 pub struct OperatorSocketArgs {
     #[command(flatten)]
-    pub site: InstanceArgs,
+    pub instance: InstanceArgs,
     /// The authority's operator socket [default: $DTA_SOCKET].
     #[arg(long, value_name = "PATH", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     socket: Option<PathBuf>,
@@ -82,14 +82,14 @@ pub struct OperatorSocketArgs {
 impl OperatorSocketArgs {
     pub fn from_path(socket: PathBuf) -> Self {
         Self {
-            site: InstanceArgs::default(),
+            instance: InstanceArgs::default(),
             socket: Some(socket),
         }
     }
 
     /// Whether the command line names an instance or a socket.
     pub fn is_given(&self) -> bool {
-        self.site.is_given() || self.socket.is_some()
+        self.instance.is_given() || self.socket.is_some()
     }
 
     /// The socket that takes the place of an instance: the one from the flag, the one from the variable, or the socket
@@ -109,9 +109,9 @@ impl OperatorSocketArgs {
             return Ok(path);
         }
 
-        match self.site.find(InstanceKind::Dta) {
+        match self.instance.find(InstanceKind::Dta) {
             Ok(instance) => Ok(instance.operator_socket()),
-            Err(error) if self.site.is_given() => Err(error),
+            Err(error) if self.instance.is_given() => Err(error),
             // Monitors read exit code 1 as "no authority answers".
             Err(error) => Err(error.with_exit(ExitKind::Failed)),
         }
@@ -125,7 +125,7 @@ impl OperatorSocketArgs {
                 && instance.has_role("authority")
                 && instance.operator_socket() == socket
         };
-        let found = Instance::all(&self.site.root).into_iter().find(is_it);
+        let found = Instance::all(&self.instance.root).into_iter().find(is_it);
         Ok(found.or_else(|| Instance::from_operator_socket(&socket)))
     }
 

@@ -9,7 +9,7 @@ use crate::settings::RegisteredApp;
 const MAX_RULES: usize = 200;
 
 /// Names whose meaning a standard or this login has fixed. `roles` and `entitlements` are not here, because RFC 9068,
-/// section 2.2.3.1, leaves their values to the site.
+/// section 2.2.3.1, leaves their values to the operator.
 const REGISTERED_CLAIMS: [&str; 5] = [
     // RFC 7519, section 4.1.
     "iss sub aud exp nbf iat jti",

@@ -49,7 +49,7 @@ pub struct LoginSettings {
     pub event_retention: Seconds,
     /// Receives each committed event as one line of JSON. The function must not block.
     pub event_log: Option<fn(&str)>,
-    /// What people know the site by, if not by its host.
+    /// What people know the instance by, if not by its host.
     pub site_name: Option<String>,
     pub translations: Words,
     /// Whether there is a command that sends mail.

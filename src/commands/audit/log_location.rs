@@ -19,7 +19,7 @@ pub(super) struct LogLocationArgs {
     #[arg(long, value_name = "FILE")]
     vkey: Option<PathBuf>,
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
 }
 
 impl LogLocationArgs {
@@ -55,8 +55,8 @@ impl LogLocationArgs {
 
     /// The D-TA on this machine, for a command line without `--log`.
     pub(super) fn dta(&self) -> Result<Instance> {
-        self.site.find(InstanceKind::Dta).map_err(|error| {
-            if Instance::all(&self.site.root).is_empty() {
+        self.instance.find(InstanceKind::Dta).map_err(|error| {
+            if Instance::all(&self.instance.root).is_empty() {
                 return error.remedy_is(
                     "specify a copy of the log with --log, and its verifier key with --vkey",
                 );

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 #[command(mut_arg("instance", |flag| flag.global(true)), mut_arg("root", |flag| flag.global(true)))]
 pub(crate) struct VerifierArgs {
     #[command(flatten)]
-    site: InstanceArgs,
+    instance: InstanceArgs,
     /// The login service's verifier.toml [default: $DTA_LOGIN_CONFIG].
     #[arg(long, value_name = "FILE", global = true, help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
@@ -42,24 +42,24 @@ impl VerifierWarnings {
 
 impl VerifierArgs {
     pub(crate) fn new(instance: InstanceArgs, config: Option<PathBuf>) -> Self {
-        Self {
-            site: instance,
-            config,
-        }
+        Self { instance, config }
     }
 
     /// The `verifier.toml` that the flag or the variable names instead of an instance.
     pub(crate) fn explicit_path(&self) -> Option<PathBuf> {
-        let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !self.site.is_given());
+        let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !self.instance.is_given());
         self.config.clone().or(variable.map(PathBuf::from))
     }
 
     /// The `verifier.toml` of the login that the command line means.
     pub(crate) fn path(&self) -> Result<PathBuf> {
         match self.explicit_path() {
-            None => Ok(self.site.find(InstanceKind::Login)?.config_file("verifier")),
+            None => Ok(self
+                .instance
+                .find(InstanceKind::Login)?
+                .config_file("verifier")),
             // The parser misses this conflict if a subcommand stands between the flags.
-            Some(_) if self.site.is_given() => {
+            Some(_) if self.instance.is_given() => {
                 Err(usage("--config cannot be used with --instance or --root"))
             }
             Some(path) => Ok(path),

@@ -44,7 +44,7 @@ pub(super) fn find_local_login(customer: &Path) -> Option<CommandRequestRecorder
     let installed = Instance::all(Path::new("/")).into_iter();
     let mut candidates = std::iter::once(customer.with_file_name("verifier.toml"))
         .chain(std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
-        .chain(installed.map(|site| site.config_file("verifier")));
+        .chain(installed.map(|instance| instance.config_file("verifier")));
     candidates.find_map(|path| CommandRequestRecorder::for_customer(&path, customer))
 }
 

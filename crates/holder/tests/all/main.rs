@@ -13,7 +13,7 @@ use operator_protocol::holder::encrypt_and_armor;
 use operator_protocol::testing;
 use quorum::HolderShare;
 
-/// The opened key file of one of the site's people.
+/// The opened key file of one of the instance's people.
 fn secrets(who: &str) -> HolderSecrets {
     let seed = hex::encode(testing::key(who).seed().as_slice());
     let identity = testing::identity(who);

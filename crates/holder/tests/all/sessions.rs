@@ -310,7 +310,7 @@ impl UnlockRequestFixture {
     }
 }
 
-/// A log other than the site's, which has five entries.
+/// A log other than the instance's, which has five entries.
 fn log(size: u64) -> SessionLogCheckpoint {
     SessionLogCheckpoint {
         size,

@@ -16,7 +16,7 @@ const MAX_DETAIL_LEN: usize = 400;
 const MAX_SHOWN_ID_LEN: usize = 40;
 
 impl LoginContext<'_> {
-    /// A portal was asked for another site.
+    /// A portal was asked for another host.
     pub fn record_wrong_host(&self, host: &str) -> Result<()> {
         self.record_integration_error(LoginEventKind::WrongHost, None, &format!("Host: {host}"))
     }

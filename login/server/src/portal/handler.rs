@@ -158,7 +158,7 @@ impl PortalServer {
             return Ok(self.refuse_unlisted_peer(visitor.address));
         }
 
-        // A load balancer names the machine, not the site.
+        // A load balancer names the machine, not the instance.
         if head.uri.path() == "/health" {
             return Ok(match self.is_ready().await {
                 true => reply(200, "text/plain", b"ready\n".into(), None),

@@ -5,7 +5,7 @@
 //! | what it does for all | when |
 //! |---|---|
 //! | changes the applications | as `login::app_registry` decides |
-//! | moves the site to its signing key, which ends all sessions and gives the rows a new key | a D-TA takes that key, and all running verifiers have it. Until then it serves nobody |
+//! | moves the instance to its signing key, which ends all sessions and gives the rows a new key | a D-TA takes that key, and all running verifiers have it. Until then it serves nobody |
 //! | ends what its settings no longer allow, and stores the key of the MACs under its keys | all running verifiers have the same settings |
 //! | sends mail and logouts | it serves, and is not the odd one in what they contain |
 

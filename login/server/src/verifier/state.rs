@@ -257,7 +257,7 @@ impl VerifierServer {
 
     /// Reloads the configuration, and the files that it names. On error, keeps the old configuration.
     ///
-    /// With `seen`, the file's tables become the site's applications, if both are still as in that comparison.
+    /// With `seen`, the file's tables become the instance's applications, if both are still as in that comparison.
     pub(super) async fn reload(
         self: &Arc<Self>,
         by: Option<&str>,

@@ -90,7 +90,7 @@ pub fn run_guided(args: GuidedReshareArgs, back_up: fn()) -> Result {
 fn command_line(socket: &OperatorSocketArgs) -> String {
     match socket.direct_path().filter(|_| socket.is_given()) {
         Some(path) => format!("dta reshare --socket {}", path.display()),
-        None => format!("dta reshare{}", socket.site.command_suffix()),
+        None => format!("dta reshare{}", socket.instance.command_suffix()),
     }
 }
 

@@ -94,7 +94,7 @@ fn match_yes_or_no(cell: &str, yes: &str, no: &str) -> Option<bool> {
         })
 }
 
-/// `de` of `de-AT`, `de_AT.UTF-8` or `Deutsch`. `None` leaves the site's default.
+/// `de` of `de-AT`, `de_AT.UTF-8` or `Deutsch`. `None` leaves the instance's default.
 pub(super) fn parse_language(cell: &str) -> Option<String> {
     let word = cell
         .split(|c: char| !c.is_alphabetic())
