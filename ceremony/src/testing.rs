@@ -1,5 +1,4 @@
 //! Shared test helpers: dealt sets, holders, and a node that signs.
-#![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
 

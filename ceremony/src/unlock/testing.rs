@@ -1,5 +1,4 @@
 //! Shared fixtures for session tests: a D-TA, its holders, and the messages they could send.
-#![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
 //! Gives the holder's page each session that a test sees refused.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::path::Path;

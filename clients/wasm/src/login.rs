@@ -106,7 +106,6 @@ fn label_error<T>(name: &str, result: Result<T, impl Display>) -> HostResult<T> 
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use mpin::MasterSecret;
 

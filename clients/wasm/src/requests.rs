@@ -184,7 +184,6 @@ pub(crate) fn decode_hex(word: &str) -> HostResult {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

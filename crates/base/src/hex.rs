@@ -107,7 +107,6 @@ impl<'de, const N: usize> Deserialize<'de> for Hex<N> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

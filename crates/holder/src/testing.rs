@@ -1,5 +1,4 @@
 //! Holders with shares, for the tests of their files.
-#![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
 

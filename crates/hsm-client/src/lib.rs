@@ -10,7 +10,6 @@
         clippy::allow_attributes_without_reason
     )
 )]
-#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod capability_check;
 mod client;

@@ -56,7 +56,6 @@ impl FromStr for Suite {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! A holder for tests, who has a public file and can sign.
-#![allow(clippy::unwrap_used)]
 
 use quorum::HolderSigningKey;
 use zeroize::Zeroizing;

@@ -27,7 +27,6 @@
         clippy::allow_attributes_without_reason
     )
 )]
-#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod access;
 pub mod api;

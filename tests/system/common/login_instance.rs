@@ -1,5 +1,4 @@
 //! A login service as `dta setup` creates it, in front of two D-TAs. With `DTA_TEST_DATABASE=postgres`, it is on PostgreSQL.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,5 +1,4 @@
 //! A further machine of a login on PostgreSQL.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 

@@ -1,5 +1,4 @@
 //! Writes entries directly into a D-TA's log. Going through its sockets would take hours.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

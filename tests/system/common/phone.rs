@@ -1,5 +1,4 @@
 //! A device that logs in again and again. It computes as little as it can, because it shares its cores with the servers.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Mutex;
 

@@ -1,5 +1,4 @@
 //! A portal client with TLS and cookies. It plays a browser or an application's server.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,5 +1,4 @@
 //! A D-TA whose disks are put back, so that its log forks.
-#![allow(clippy::unwrap_used)]
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! After any tampering with its disk, a stopped D-TA either refuses to run or grants no more than before.
-#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods)]
+#![allow(clippy::print_stdout, clippy::disallowed_methods)]
 
 mod forger;
 mod instance;

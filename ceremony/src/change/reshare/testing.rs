@@ -1,5 +1,4 @@
 //! A D-TA in the middle of a reshare, for tests.
-#![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
 

@@ -188,5 +188,4 @@ fn normalise_char(character: char) -> Option<char> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

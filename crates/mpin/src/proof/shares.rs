@@ -382,7 +382,6 @@ fn short_scalar<C: Curve>(short: &[u8]) -> C::Scalar {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::{Identity, Suite};

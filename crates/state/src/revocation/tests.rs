@@ -1,6 +1,6 @@
 //! Adding, lifting and tampering with revocations, and handling very many.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use super::*;
 use crate::backup::BackupMetadata;

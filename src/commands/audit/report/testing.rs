@@ -1,5 +1,4 @@
 //! Real, signed logs for the page's tests, written with a fake clock.
-#![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
 use std::path::Path;

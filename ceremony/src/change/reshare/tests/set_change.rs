@@ -1,5 +1,4 @@
 //! What a reshare changes in each set.
-#![allow(clippy::unwrap_used)]
 use operator_protocol::change::reshare::*;
 use operator_protocol::plan;
 
