@@ -169,6 +169,7 @@ impl Controller {
         let checkpointer = &self.shared.checkpointer;
         let done = done.and_then(|done| {
             match effect {
+                // A grant or a waiver that no checkpoint covers could be cut from the log unnoticed.
                 OperationEffect::Grants | OperationEffect::WaivesDestruction => {
                     checkpointer.ensure_log_signed_after_success()?
                 }

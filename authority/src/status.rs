@@ -334,6 +334,7 @@ impl StatusTracker {
             hsm_reason: not_ready.map(|one| one.reason),
             hsm_checkpoint: Some(lock(&self.hsm_checkpoint).clone()),
             hsms: probe::statuses(&chain.current().hsm_keys, outcomes),
+            // After a restart, a lost seal key or a damaged database would prevent the next unlock.
             must_keep_running: rescue.is_some()
                 || (is_unlocked && self.conditions.is_degraded(ConditionSource::StateCheck)),
             restored_from: lock(&self.restore).map(|restore| restore.backup_made),

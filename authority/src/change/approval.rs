@@ -69,6 +69,7 @@ impl ControllerState {
             refuse(kind, error.to_string(), error.remedy())
         })?;
 
+        // One person must not both approve a change and hold a share that carries it out.
         K::check_role_separation(&plan, &self.state)
             .map_err(|error| refuse(K::ROLE_CONFLICT_PROBLEM, error.to_string(), error.remedy()))?;
         Ok(plan)

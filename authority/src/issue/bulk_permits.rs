@@ -121,6 +121,7 @@ impl PermitJob {
         let (sender, receiver) = mpsc::channel(1);
         sender.try_send(line).expect("there is room for one");
         tokio::spawn(async move {
+            // A client that reads slowly must not keep its reservation for ever.
             if timeout_at(end, self.send_lines(rest, &sender))
                 .await
                 .is_err()
@@ -173,6 +174,7 @@ impl PermitJob {
 
     /// Computes one chunk, and returns it once its entry is durable.
     async fn chunk(&self, number: u32, format: ChunkFormat) -> Result<Zeroizing<Vec<u8>>, Problem> {
+        // A stream can outlast a lock or a failure of the log, so each chunk checks again.
         self.issuer.check_issuing()?;
 
         let turn = self.reservation.turn().await;

@@ -71,6 +71,7 @@ impl AuthorityMetrics {
     async fn measure_disks(&self, scrape: &mut MetricsScrape) {
         for (disk, path, permit) in self.disks.clone() {
             let ask = async {
+                // A disk that hangs must block one thread, and not one more for each scrape.
                 let permit = permit.acquire_owned().await;
                 tokio::task::spawn_blocking(move || {
                     let _turn = permit;
@@ -192,6 +193,7 @@ fn oldest_unfinished_split(keyring: &UnlockedKeyring) -> Option<u64> {
 
 /// Metrics for open sessions and for tasks that people must carry out.
 fn measure_sessions_and_tasks(scrape: &mut MetricsScrape, report: &StatusReport) {
+    // What has never happened is infinitely old, so that an alert on its age fires.
     let age = |time: Option<u64>| {
         time.map_or(f64::INFINITY, |time| {
             unix_seconds().saturating_sub(time) as f64

@@ -84,6 +84,7 @@ impl Controller {
         match content {
             UnsignedMemberAnswer::Waiting(_) => {}
             UnsignedMemberAnswer::Finished => self.shared.checkpointer.after_restriction(),
+            // Other members act on this answer, so a crash or a truncated log must not take back its entries.
             _ => {
                 self.shared
                     .checkpointer

@@ -80,6 +80,7 @@ impl Controller {
         asked: &SignedSession,
         envelope: &ShareEnvelope,
     ) -> Result<ShareVerdict, Problem> {
+        // An answer to another session's request must not count in this one.
         if !collection.session.has_issued(asked) {
             return Err(refused_problem(&EnvelopeRefusal::OtherSession));
         }

@@ -87,6 +87,7 @@ impl KeyFileInput {
         let key = HolderSecrets::from_file(&self.name, &self.encrypted, &passphrase)
             .map_err(key_error)?;
 
+        // A browser cannot start the age plugin that a hardware key needs.
         if key.public().recipient.is_hardware() {
             return Err(ScreenError::in_field("key", NEEDS_HARDWARE));
         }

@@ -125,6 +125,8 @@ fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
     screen.on_submit("Check it", move |form| {
         let read_back = |EncryptedShareCopy { slot, pin, file }: &EncryptedShareCopy| {
             let path = file_inputs::verify_saved_copy(form, &slot.field("saved"), file)?;
+
+            // The holder confirms only a share that the saved file and its PIN really give back.
             let decrypted = ShareFileContents::from_file(path, file.text.as_bytes(), &turn.key)
                 .and_then(|contents| contents.with_pin(pin.as_ref()));
             Ok((slot.kind, decrypted.map_err(share_error)?))

@@ -127,12 +127,14 @@ async function submit(form, screen) {
 
   controls.disabled = false;
   status.replaceChildren();
+  // The form is kept for the button Back, and must not keep a passphrase or a PIN.
   for (const secret of form.querySelectorAll('input')) if (secret.type === 'password') secret.value = '';
 
   if (reply.problem) return report(form, reply.problem);
   if (!reply.screen) return stop(FAILED);
 
   earlier = reply.screen.can_go_back ? [...earlier, form] : [];
+  // The last screen needs no key, and the holder may leave it open.
   if (!reply.screen.button) end();
   show(draw(reply.screen, false));
 }
@@ -148,6 +150,7 @@ async function send(entries) {
       values[field] = { text: value };
     } else if (value.name) {
       const bytes = await base64(value).catch(() => undefined);
+      // The holder has cancelled meanwhile, and the next turn's worker must not get this passphrase.
       if (worker !== visit) return undefined;
 
       const text = `${value.name} cannot be read. It may have been moved or changed. Choose it again.`;
@@ -320,5 +323,6 @@ function drawField({ name, label, hint, kind }, id) {
   return box;
 }
 
+// A web server could send different code on each visit, and that code would get the holder's key.
 if (location.protocol === 'file:') start();
 else stop(NOT_A_FILE);

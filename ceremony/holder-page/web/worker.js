@@ -25,6 +25,7 @@ function random(start, length) {
 function call(message) {
   const bytes = new TextEncoder().encode(JSON.stringify(message));
   memory(wasm.reserve(bytes.length), bytes.length).set(bytes);
+  // The message may have a passphrase.
   bytes.fill(0);
 
   const length = wasm.run();

@@ -420,6 +420,7 @@ fn use_so_pin(
     };
     let report = perform(request, prompter)?;
 
+    // Signing needs the user PIN, and after a reset the configured one would cost an attempt.
     if !changes_user_pin {
         sign_log(machine, (&opened, state.chain()), &mut hsms);
     }

@@ -73,6 +73,7 @@ impl<'a> PlannedSet<'a> {
             ));
         }
 
+        // Approvers are a check on the holders, so nobody may be both.
         if let Some(both) = find_approving_holder(plan, manifest) {
             let message = format!("{both} is both an approver of this plan and a current holder");
             return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
@@ -232,6 +233,7 @@ impl<'a> AdminSetDeal<'a> {
             }
         }
 
+        // Unless M new shares are known to decrypt, the new SO PIN could be lost from the start.
         if !self.collector.is_complete() {
             let have = self.collector.accepted_count();
             let need = set.threshold().m();

@@ -134,6 +134,8 @@ impl AdminRun<'_> {
         let (mut chain, statuses) = read_so_pin_status(self.request.state, self.request.hsms)?;
         for (status, hsm) in statuses.iter().zip(self.request.hsms.iter_mut()) {
             hsm.ensure_not_new_device(chain.authority())?;
+
+            // The PIN in force may be an earlier set's, and a wrong one would cost an attempt.
             if !status.is_settled() {
                 let message = format!(
                     "the SO PIN of HSM {} is out of sync: a change of the admin set was interrupted, or state.db \
@@ -155,6 +157,7 @@ impl AdminRun<'_> {
         check_hardware_keys(self.progress.prompter, &plan)?;
         self.progress.total = steps::count(self.request.hsms.len(), &plan, approval);
 
+        // A token must not refuse a PIN's length after the old PIN has been reconstructed.
         for hsm in &mut *self.request.hsms {
             let info = hsm.info()?;
             info.check_length(SoPin::LENGTH, "security officer's")?;
@@ -202,9 +205,13 @@ impl AdminRun<'_> {
         // An SO PIN that was reconstructed must be replaced. So the shares are not combined while a holder can still
         // refuse.
         deal.call_remaining_holders(self.progress.prompter, &renewal, written)?;
+
+        // The PINs of a token that belongs to another machine or D-TA must not change.
         (self.request.check_owner)(self.request.state.chain(), self.request.hsms)?;
 
         let old = AdminQuorum::combine(old_shares)?;
+
+        // Log first, so that no use of the SO PIN goes unrecorded.
         self.record_pin_use(&chain, &old)?;
         self.check_pin(&chain, &old)?;
 

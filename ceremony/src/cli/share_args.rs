@@ -143,6 +143,8 @@ impl HolderFiles<'_> {
     fn check_pairs(&self) -> Result {
         let shares = self.shares.len();
         let pins = self.pin_files.len();
+
+        // PIN files are matched by position, so a missing one would shift the others to the wrong shares.
         if [0, shares, shares + self.pages.len()].contains(&pins) {
             return Ok(());
         }

@@ -294,6 +294,7 @@ pub(crate) fn paper_copies(
     let scans = resolve_scans(&copies, scans, dealt)?;
     let papers = PaperCopies { copies, scans };
 
+    // A page that nobody has read back may be unreadable when it is needed.
     if !ask && let Some(ShareCopyId { holder, number, .. }) = papers.unscanned().next() {
         return Err(usage(
             format!("nobody can read back the printout of copy {number} for {holder}"),

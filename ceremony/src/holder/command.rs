@@ -279,6 +279,8 @@ fn show_share(
     let share: ShareHeader = decrypted.header();
     let kind = find_set_kind(args, &share)?;
     let pin = matches!(decrypted, ShareFileContents::PinProtected(_));
+
+    // The header is outside the PIN's layer, so the PIN is tried only on request.
     let opened = !pin || args.try_pin || args.pin_file.is_some();
     if opened {
         prompts::open_share(decrypted, args.pin_file.as_deref())?;

@@ -82,6 +82,7 @@ pub(crate) fn run_duplicate(args: DuplicateShareArgs) -> Result {
         (ShareMediumArg::File, ..) => share_copy::ShareMedium::File,
         (ShareMediumArg::Paper, false, _) => share_copy::ShareMedium::Paper,
         (ShareMediumArg::Paper, true, Some(_)) => share_copy::ShareMedium::PaperWithoutKey,
+        // With neither a key nor a passphrase, whoever sees the page would have the share.
         (ShareMediumArg::Paper, true, None) => {
             return Err(
                 Error::new(ExitKind::Usage, "--without-key needs a passphrase")
@@ -174,6 +175,7 @@ fn new_pin(args: &DuplicateShareArgs, holder: &HolderSecrets) -> Result<Option<S
 fn read_back(args: &DuplicateShareArgs, files: &PaperShareFiles) -> Result<PaperShare> {
     let back = match &args.paper_readback {
         Some(scan) => {
+            // Reading the page's own file would prove nothing about the printout.
             if files.paths().contains(&scan.as_path()) {
                 let message = format!(
                     "{} is the page itself, not a scan of the printout",

@@ -139,6 +139,7 @@ impl InitCeremony<'_> {
             return Ok(());
         }
         let officer = InitialSecurityOfficer::require(self.init.officer)?;
+
         admin::ensure_no_other_dta(self.init.hsm, None)?;
 
         let mut hsm = officer.hsm.borrow_mut();

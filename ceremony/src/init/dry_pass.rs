@@ -101,6 +101,8 @@ impl InitCeremony<'_> {
 
             reread(&write(1, &stand_in.holder.recipient)?)?;
             let path = write(2, recipient)?;
+
+            // Read from the medium, not from the page cache.
             files::drop_page_cache(&path);
             let opened = sharefile::open(&path, &stand_in.key)
                 .map_err(|error| read_back_error(index, error))?;

@@ -262,6 +262,8 @@ impl JoinSplitArgs {
             true => self.confirm_parties(order)?,
             false => files,
         };
+
+        // The customer wrote the proposal, and could have listed its own keys as the other members'.
         let names = order.verify_parties(&parties).map_err(|refusal| {
             refused(refusal).remedy_is(
                 "pass one --party for each party, and name each file after its D-TA. If the files are right, do \

@@ -117,6 +117,8 @@ impl NewShareCopy<'_> {
 
         let back =
             read_page(PrintedSharePage { page, files }).map_err(ShareHandOverError::NotRead)?;
+
+        // Another valid page, such as an earlier copy, proves nothing about this printout.
         if back != *page {
             return Err(ShareHandOverError::Paper(PaperShareError::OtherPage));
         }

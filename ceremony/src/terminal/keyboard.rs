@@ -294,6 +294,7 @@ fn owner_of<'a>(share: &Path, request: HolderShareRequest<'a>) -> Option<&'a str
 }
 
 fn wait_for_leave() -> Result<(), PrompterError> {
+    // From now on, one stray Ctrl-C would undo the turns that holders have finished.
     terminal_io::require_abort_confirmation();
     let left = terminal_io::ask(
         "Press Enter, then leave the keyboard. ",

@@ -127,6 +127,8 @@ impl HolderWithShare<'_> {
         })?;
 
         let agreed = self.turn.take(self.key, &answerable)?;
+
+        // Save before the share leaves, so that a later rollback past this session is detected.
         self.checkpoint_file.save(
             &answerable
                 .verified()

@@ -232,6 +232,8 @@ impl Client {
                 let share = call(one.clone())
                     .await
                     .map_err(|source| dta_failure(&one.dta, source))?;
+
+                // A threshold share that is added like a whole key's gives a token that no PIN fits.
                 match one.dta.pinned_threshold_share(&one.auth).await {
                     Some(key) => Err(dta_failure(&one.dta, DtaError::stray_part(key))),
                     None => Ok(share),
@@ -497,6 +499,7 @@ impl Client {
             (None, None) => IssuingKeys::from_answers(&answers)?,
         };
 
+        // Keys that are not meant to be combined, as in the middle of a rotation, fit no server share.
         let named = || keys.keys.iter().map(|key| (key.dta.as_str(), key.key));
         if answers.len() > 1 && !self.key_combinations.allows(named()) {
             let keys: Vec<_> = named().map(|(dta, key)| format!("{dta} {key}")).collect();

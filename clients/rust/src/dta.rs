@@ -258,6 +258,7 @@ impl DtaClient {
         let pin = self.matching_pin(key, reply.key, &reply.commitment)?;
         let share = ClientShare::from_compressed(reply.share.as_bytes())?;
 
+        // The proof is checked for the identity that was asked for, so that a D-TA cannot answer for another.
         let point = IdentityPoint::hash(
             mpin_suite(pin.suite),
             &Identity::from_bytes(*identity.as_bytes()),
@@ -370,6 +371,7 @@ impl DtaClient {
         named: KeyVersion,
         commitment: &CommitmentHex,
     ) -> Result<KeyPin, DtaError> {
+        // A D-TA must not answer with another key than the requested one, even if both are pinned.
         if asked.is_some_and(|asked| asked != named) {
             return Err(DtaError::NotPinned(named));
         }

@@ -82,6 +82,7 @@ impl MachineNamePattern {
             Self::Below(end) => name
                 .as_str()
                 .strip_suffix(end.as_str())
+                // Without the dot, a pattern for the names below `plant` would cover `otherplant` too.
                 .is_some_and(|start| start.ends_with('.')),
         }
     }

@@ -167,6 +167,7 @@ impl PassVerifier {
             Some(ahead) if ahead > MAX_DAYS_AHEAD => {
                 return Err(PeerRefusal::TooLong(name, last_day));
             }
+            // Compare the whole pass, or a forged later day would pass for a known machine's.
             Some(_) if lock(&self.verified_passes).get(identity.as_bytes()) == Some(pass) => {
                 return Ok(());
             }
@@ -192,6 +193,8 @@ impl PassVerifier {
         let max = self.peers.borrow().max_connections;
         let mut open = lock(&self.open);
         let count = open.entry(name.clone()).or_default();
+
+        // One machine must not use up the connections of all the others.
         if *count >= max {
             return Err(PeerRefusal::PeerFull(name.clone()));
         }
@@ -266,6 +269,7 @@ macro_rules! signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            // A pass is public. Only this signature shows that the peer has the key that the pass is for.
             match PeerClaim::from_certificate(certificate)?
                 .key
                 .verify(message, signed.signature())

@@ -80,6 +80,8 @@ fn verify_answer(verifier: &MpinVerifier, words: &[&str]) -> HostResult<ProvenLo
     let day = Day::new(day.parse()?);
     let claim = IdentityClaim::with_permit(Suite::Ro, &identity.parse()?, day);
     let pending = verifier.open_with(&claim, day, u, y)?;
+
+    // Without the proof of `x`, this sign-in could test a guess at another user's PIN.
     label_error("proof", pending.check_proof(&proof, login.as_bytes()))?;
 
     Ok(ProvenLoginAnswer {

@@ -59,6 +59,7 @@ impl LogKeyFile {
             return Err(LogKeyFileError);
         }
 
+        // The parser's error is dropped, because it could quote the key.
         let fields: LogKeyJson = serde_json::from_str(text).map_err(|_| LogKeyFileError)?;
         let mut key = Zeroizing::new([0; 32]);
         if fields.key.len() != 64

@@ -57,6 +57,7 @@ impl Instance {
         &self,
         mut wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
     ) -> Result {
+        // The content may be a PIN, so it is compared in constant time and wiped.
         if let Some((path, _)) = wanted.find(|(path, content)| {
             fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
         }) {

@@ -383,6 +383,8 @@ impl HsmClient {
         let deadline = Instant::now() + self.timeout_for(request);
         let mut connection = self.connection();
         let mut outcome = self.exchange(&mut connection, request, body, deadline);
+
+        // The process may have performed the request before the connection broke.
         if matches!(outcome, Err(HsmError::ConnectionLost { .. })) && request.is_idempotent() {
             outcome = self.exchange(&mut connection, request, body, deadline);
         }

@@ -63,6 +63,8 @@ macro_rules! combine {
 
             fn interpolate(values: &[(u8, Self)]) -> Result<Self, CombineError> {
                 let numbers = values.iter().map(|(number, _)| *number);
+
+                // Lagrange weights are defined only for distinct numbers.
                 ensure_distinct(numbers.clone())?;
                 let terms = values.iter().map(|(number, value)| {
                     let weight = LagrangeWeight::<C>::of(*number, numbers.clone());
@@ -174,6 +176,8 @@ pub fn check_group<C: Curve>(
             return Err(GroupError::PartyDiffers(*number));
         }
         let mut lower = parties.range(..number);
+
+        // Such a party would have the whole key, or another party's threshold share.
         if commitment == whole || lower.any(|(_, other)| other == commitment) {
             return Err(GroupError::NotItsOwn(*number));
         }
@@ -190,6 +194,7 @@ pub fn check_group<C: Curve>(
         return Err(GroupError::DoesNotFit(*number));
     }
 
+    // A polynomial of too low a degree would let t - 1 parties issue shares.
     match give_the_whole(lowest) {
         true => Err(GroupError::Weaker),
         false => Ok(()),

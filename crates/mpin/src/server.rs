@@ -53,6 +53,7 @@ impl PermitPolicy {
         today: Day,
     ) -> Result<(), LoginError> {
         match claim.day() {
+            // A revoked device still has its permits for earlier days.
             Some(named) if named != today => Err(LoginError::WrongDay { named, today }),
             None if self == Self::Required => Err(LoginError::PermitRequired),
             Some(_) | None => Ok(()),
@@ -188,6 +189,8 @@ impl<C: Curve> MpinVerifier<C> {
 
         let y = one_pass_challenge(login.time, &login.u, &login.message);
         let outcome = self.decide(&base, &login.u, &y, (&login.v, &self.generator));
+
+        // Remember only accepted messages, so that an unauthenticated caller cannot fill the cache.
         if outcome == LoginVerdict::Accepted {
             cache.remember(entry);
         }
@@ -306,6 +309,7 @@ impl ReplayCache {
             });
         }
 
+        // A message from the future would keep its place in the cache until then.
         let latest = now.saturating_add(u64::from(self.limits.max_skew));
         if time > latest {
             return Err(LoginError::TooEarly { by: time - latest });
@@ -322,6 +326,8 @@ impl ReplayCache {
         if self.seen.contains_key(&key) {
             return Err(LoginError::Replayed);
         }
+
+        // Evicting an entry that is still valid would allow its replay.
         if self.seen.len() >= self.limits.capacity {
             return Err(LoginError::CacheFull);
         }

@@ -268,6 +268,7 @@ impl SignedApproval {
             ..
         } = &self.approval;
 
+        // An approval of one plan must not be replayed for another.
         if *approved != plan.hash().0 {
             return Some(ApprovalError::OtherPlan {
                 name: name.clone(),
@@ -275,6 +276,7 @@ impl SignedApproval {
             });
         }
 
+        // The approval brings its own key, so its signature counts only if the plan lists that key.
         let named = |approver: &Approver| {
             approver.name.to_name() == *name && approver.sign_key == *sign_key
         };
@@ -321,6 +323,8 @@ impl VerifiedApprovals {
 
         for (source, signed) in approvals {
             let name = &signed.approval.name;
+
+            // One approver must not count several times towards M.
             let twice = approved
                 .approvals
                 .iter()

@@ -271,10 +271,13 @@ impl AdminChain {
                 want: number,
             });
         }
+
+        // A record from a fork has the right number too.
         if record.predecessor != self.head() {
             return Err(AdminRecordError::OtherPredecessor);
         }
 
+        // With a reused id, one set's shares could be taken for another's.
         let set_id = record.set.set_id();
         let mut used = self
             .manifest_sets
@@ -289,6 +292,7 @@ impl AdminChain {
             return Err(AdminRecordError::NoHsm);
         }
 
+        // The outgoing holders sign. The new set's own signatures would let anybody appoint themselves.
         let previous_set = self.current();
         let hash = record.hash();
         let signed = verify_signatures(
@@ -323,10 +327,13 @@ fn check_confirmations(next: &SignedAdminRecord) -> Result<(), AdminRecordError>
         .indexes()
         .filter(|index| !confirmed.contains(index))
         .collect();
+
+    // The signatures cover `waived` but not the confirmations, which could be stripped.
     if absent != *waived {
         return Err(AdminRecordError::WaivedMismatch);
     }
 
+    // With fewer than M shares known to decrypt, the SO PIN could be lost.
     if confirmed.len() < usize::from(set.threshold().m()) {
         return Err(AdminRecordError::TooFewConfirmations {
             have: confirmed.len(),

@@ -108,6 +108,7 @@ impl Manifest {
             return Err(ManifestError::NoNode);
         }
 
+        // Keys are looked up by HSM and by node, so a second entry would make a lookup ambiguous.
         for (at, key) in self.hsm_keys.iter().enumerate() {
             if self.hsm_keys[..at].iter().any(|other| other.hsm == key.hsm) {
                 return Err(ManifestError::HsmTwice {
@@ -147,6 +148,7 @@ impl Manifest {
             }
         }
 
+        // Only a recovery names its signers. The admin set must never be able to authorise a manifest.
         if let Some(kind @ (SetKind::Unlock | SetKind::Admin)) = self.authorised_by {
             return Err(ManifestError::AuthorisedBy { kind });
         }
@@ -400,6 +402,7 @@ impl TryFrom<NodeKeyFields> for NodeKey {
     type Error = ManifestError;
 
     fn try_from(fields: NodeKeyFields) -> Result<Self, ManifestError> {
+        // One key has one encoding, so that a manifest has one hash.
         let canonical = !fields.public_key.bytes().any(|b| b.is_ascii_uppercase());
         let bytes = hex::decode(&fields.public_key).unwrap_or_default();
         Self::new(

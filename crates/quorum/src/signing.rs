@@ -37,6 +37,7 @@ impl SignaturePurpose {
             "a purpose begins with `dta `"
         );
 
+        // A line feed ends the purpose in a signed message, so one inside it could imitate another purpose.
         let mut at = 0;
         while at < bytes.len() {
             assert!(
@@ -106,6 +107,8 @@ impl HolderKey {
     pub fn from_bytes(bytes: [u8; 32]) -> Result<Self, HolderKeyError> {
         let mut y = bytes;
         y[31] &= 0x7f;
+
+        // Anybody can forge signatures for a key of small order, and an unreduced `y` is a second encoding.
         if SMALL_ORDER_Y.contains(&y) || is_not_reduced(&y) {
             return Err(HolderKeyError::SmallOrder);
         }

@@ -88,6 +88,8 @@ impl StateDir {
     ) -> Result<Self, StateError> {
         create_directory(path)?;
         let lock = lock(path)?;
+
+        // The rename below would replace another D-TA's keys. The lock keeps a second creator out until then.
         if exists(&path.join(DATABASE))? {
             return Err(StateError::Exists {
                 path: path.to_owned(),

@@ -234,6 +234,7 @@ fn perform(
     request: &HsmRequest,
     body: &[u8],
 ) -> Result<(HsmReply, Zeroizing<Vec<u8>>), HsmError> {
+    // The client checks this too, but any program of an allowed user can connect.
     request.check_body(body)?;
     let bare = |reply| Ok((reply, Zeroizing::default()));
     let bytes = |bytes: Zeroizing<Vec<u8>>| Ok((HsmReply::Bytes {}, bytes));

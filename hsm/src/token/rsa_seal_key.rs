@@ -150,6 +150,8 @@ fn private_key(
         KEY_DESCRIPTION,
         label,
     )?;
+
+    // Somebody may have put an extractable key under this label.
     check_flags(&login.session, key, label, &PRIVATE_KEY)?;
     login.keys.rsa.insert(label.clone(), key);
     Ok(key)

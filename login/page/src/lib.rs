@@ -109,6 +109,7 @@ pub fn extract_token(
             } in shares
             {
                 match check(encrypted) {
+                    // Several members can serve one party, which counts only once towards the threshold.
                     Ok(_) if good.iter().any(|(other, _)| other == number) => {}
                     Ok(share) => {
                         good.push((*number, share));
@@ -128,6 +129,8 @@ pub fn extract_token(
                 );
                 return Err([vec![count], wrong].concat().join("; ").into());
             }
+
+            // Each proof covers only its member's commitment. Members of different splits would give a useless token.
             if Commitment::interpolate(&commitments)?
                 != <Commitment>::from_compressed(&commitment.0)?
             {

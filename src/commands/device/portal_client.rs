@@ -350,6 +350,8 @@ impl PortalClient {
 
     fn fetch_app_request(&mut self, application: Url) -> Result<String> {
         let (end, page) = run_blocking(self.agent.follow_redirects(application))??;
+
+        // Only a request that the device's own portal has issued may get its PIN.
         let request = fragment_parameter(&end, "request")
             .filter(|_| end.origin() == self.origin.url().origin());
         request.ok_or_else(|| {

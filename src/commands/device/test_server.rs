@@ -39,6 +39,7 @@ pub(crate) struct TestServerArgs {
 
 /// Runs the server until it is killed.
 pub(super) fn run(args: TestServerArgs) -> Result {
+    // This server counts no attempts, so anybody who reaches it can guess a stolen token's PIN.
     if !args.listen.ip().is_loopback() {
         let message = format!(
             "a test server listens on loopback only, not on {}",

@@ -540,6 +540,8 @@ impl MachinePassArgs {
         }
 
         let text = files::read_text(&path, base::text::MAX_FILE_LEN)?;
+
+        // A copied or renamed file would renew, or revoke, another machine's identity under this name.
         let heading = text.lines().find_map(|line| line.strip_prefix(HEADING));
         if let Some(other) = heading.map(str::trim).filter(|one| *one != name.as_str()) {
             let problem = format!("{} is the file of {other}", path.display());

@@ -44,6 +44,8 @@ pub(super) fn run(change: &HsmChangeCeremony<'_>) -> Result {
 
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
+
+    // A file in the way must not show only after the commit.
     ChangeDocumentSet::Hsms.ensure_absent(out, &chain)?;
 
     // With `--json`, the screens appear only when prompting, separately from the result.

@@ -64,6 +64,8 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
 
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
+
+    // A file in the way must not show only after the commit.
     ChangeDocumentSet::Reshare.ensure_absent(out, &chain)?;
     for name in &args.people.waived {
         check_waivable(&plan, name)?;
@@ -353,6 +355,8 @@ impl InPersonReshare<'_> {
     ) -> Result {
         let checkpoint_file = HolderCheckpointStore::for_key(key_file, None);
         let seen = checkpoint_file.load()?;
+
+        // Only a holder who presents an old share can waive a new holder's confirmation.
         let waived = if share.is_some() {
             self.waived_names()
         } else {
@@ -368,6 +372,8 @@ impl InPersonReshare<'_> {
         )?;
 
         let unconfirmed = self.proposed.role_of(vetted, &waived)?;
+
+        // The operator wrote the plan, and could have put another key under a new holder's name.
         let mut part =
             confirm_fingerprints(unconfirmed, self.args.turn(), &self.args.people.heard)?;
         part.new_slots
@@ -397,6 +403,7 @@ impl InPersonReshare<'_> {
             &mut self.side_effects.files,
         )?;
 
+        // The holder confirms the copies as they were read back, so a bad medium shows before the commit.
         let mut answer = agreed.answer(&read_back)?;
         self.waivers.append(&mut answer.waivers);
         self.submit(&answer)?;

@@ -228,6 +228,7 @@ impl AnswerArgs {
             shares.iter().try_for_each(HolderShareArgs::precheck)?;
         }
 
+        // An operator must not pass off an unlock or a reshare as a drill.
         confirm_purpose(request, self.purpose.first().copied())?;
         if purpose == SessionPurpose::Drill {
             self.holder_files().ensure_own_copies()?;

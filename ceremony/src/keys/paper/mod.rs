@@ -139,6 +139,7 @@ impl PaperShare {
                     encrypt_to(recipient, &head(form, copy), &layer(pin)?)?,
                 )
             }
+            // Whoever finds the page can guess offline, and digits alone would not hold out.
             PaperProtection::Passphrase(pin) if pin.is_digits() => {
                 return Err(PaperShareError::DigitsAlone);
             }
@@ -379,6 +380,8 @@ impl PaperShareInput {
         let (data, padding) = rest
             .split_at_checked(length)
             .ok_or(PaperShareError::OtherPage)?;
+
+        // The checksum does not cover the padding.
         if padding.iter().any(|byte| *byte != 0) {
             return Err(PaperShareError::OtherPage);
         }

@@ -196,6 +196,8 @@ impl CheckpointCache {
                 self.proved.push(head);
             }
         }
+
+        // Nothing is known to extend `proven` itself yet, so a fork after it must still be detected.
         self.proved.retain(|head| *head != proven.head);
         self.add_pending(proven, PendingReason::Proof);
     }

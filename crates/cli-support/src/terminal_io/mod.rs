@@ -203,6 +203,8 @@ pub fn ask_token_pin(
     let typed = |prompt| ask_secret(prompt, required).map(Zeroizing::new);
     loop {
         let pin = typed(prompt)?;
+
+        // A mistyped PIN would cost one of the token's few attempts.
         if !pin.is_empty() && bool::from(pin.as_bytes().ct_eq(typed("Type it again: ")?.as_bytes()))
         {
             return Ok(pin);
@@ -465,6 +467,7 @@ fn read_line() -> Result<String, PromptError> {
             Ok(_) if byte[0] == CTRL_D => {}
             Ok(_) if byte[0] == b'\n' => break,
             Ok(_) if Some(byte[0]) == interrupt => return Err(PromptError::Interrupted),
+            // A buffer that grows would leave a copy of a secret behind.
             Ok(_) if line.len() < MAX_LINE_LEN => line.push(byte[0]),
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(PromptError::Terminal(error.into())),

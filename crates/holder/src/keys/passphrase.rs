@@ -99,6 +99,7 @@ impl Passphrase {
             return Err(PassphraseError::TooFewDistinct(different.len()));
         }
 
+        // The holder's name is public, so it adds nothing against guessing.
         let lower = Zeroizing::new(passphrase.expose().to_lowercase());
         let rest = Zeroizing::new(lower.replace(&name.to_lowercase(), ""));
         if rest.chars().count() < MIN_CHARS / 2 {

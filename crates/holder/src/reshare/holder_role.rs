@@ -134,6 +134,8 @@ impl<'a> ProposedReshare<'a> {
         } = session;
 
         let tagged = self.check_own_entries(holder)?;
+
+        // Consent hands power to the plan's keys, so a holder who gives it must first confirm each new one.
         let to_confirm = if old_share.is_some() {
             self.unknown_key_owners(holder.public())
         } else {
@@ -158,6 +160,7 @@ impl<'a> ProposedReshare<'a> {
             tagged,
         };
 
+        // The operator may have put another key under this holder's name.
         if role.is_empty() && self.has_namesake_of(holder.public()) {
             return Err(refused(format!(
                 "the plan lists a different key under the name {}",

@@ -82,6 +82,7 @@ impl<'a> ReviewedReshare<'a> {
                 "recipient",
                 needs_plugin && slot.recipient != holder.public().recipient.to_recipient(),
             ),
+            // A share that does not match the commitments would fail only at the next unlock.
             ("value", !set.commitments().verifies(&share.value)),
             ("encoding", share.encode().ct_ne(decrypted.encoded()).into()),
         ];

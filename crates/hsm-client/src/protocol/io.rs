@@ -61,6 +61,8 @@ pub fn receive<Head: DeserializeOwned>(
     })?;
 
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+
+    // The peer must not choose how much memory is allocated.
     if length > MAX_FRAME_BYTES {
         return Err(HsmTransportError::Invalid(HsmError::TooLarge {
             what: "the frame".to_owned(),

@@ -249,6 +249,8 @@ fn g1_checked(point: Option<G1Affine>) -> Result<G1, PointError> {
     let point = point
         .filter(|point| point.is_on_curve().into())
         .ok_or(PointError::NotOnCurve)?;
+
+    // A point with a component of small order can leak bits of a secret that multiplies it.
     if !bool::from(point.is_torsion_free()) {
         return Err(PointError::NotInSubgroup);
     }

@@ -40,22 +40,28 @@ pub fn verify_proposal<P: ChangePlan>(
     let session = &unverified.session.session;
     let current = unverified.chain.current();
 
+    // The operator carries the request, and must not be able to put another manifest into it.
     let mut nodes = current.node_keys.iter();
     if !nodes.any(|key| key.node == session.node && proposal.is_signed_by(key)) {
         return Err(ProposalError::NotSigned);
     }
 
     let proposal = &proposal.proposal;
+
+    // A genuine proposal from an earlier session must not be replayed in this one.
     if proposal.session.as_bytes() != session.hash().as_bytes() {
         return Err(ProposalError::OtherSession);
     }
     if session.purpose != plan.purpose() {
         return Err(ProposalError::PlanMismatch("purpose"));
     }
+
+    // `plan` is the copy that the holder has reviewed. The authority may have been given another.
     if plan.hash().0 != proposal.plan {
         return Err(ProposalError::PlanMismatch("plan"));
     }
 
+    // The authority has checked all this too, but it may be compromised.
     plan.check_against(current)?;
     VerifiedApprovals::check_numbered(plan, unverified.approvals)?;
     plan.check_successor(&proposal.manifest, current)?;

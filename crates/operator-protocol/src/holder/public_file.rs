@@ -114,6 +114,7 @@ impl HolderPublicKeys {
             signature,
         };
 
+        // The signature keeps anybody else from pairing this signing key with another name or recipient.
         match public
             .sign_key
             .verify(SELF_SIGNATURE_PURPOSE, &public.signed_bytes(), &signature)

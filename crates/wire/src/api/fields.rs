@@ -135,6 +135,8 @@ impl FromStr for KeyVersion {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let digits = text.strip_prefix('k').unwrap_or_default();
+
+        // `parse` also accepts `+1` and `01`, which would give one version several names.
         let canonical = !digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit());
         match digits.parse() {
             Ok(number) if canonical => Ok(KeyVersion(number)),

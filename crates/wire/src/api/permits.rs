@@ -63,6 +63,8 @@ impl TimePermitRequest {
             proof: fields.optional_flag("proof")?,
             first_chunk: fields.optional_index("first_chunk")?,
         };
+
+        // A misspelt `recipient` must not be ignored, or the permits would travel unencrypted.
         fields.finish()?;
 
         let mut seen = HashSet::new();

@@ -44,6 +44,8 @@ impl ClientShareRequest {
             encoding: fields.optional("encoding")?,
             proof: fields.optional_flag("proof")?,
         };
+
+        // A misspelt `recipient` must not be ignored, or the share would travel unencrypted.
         fields.finish()?;
         Ok(request)
     }

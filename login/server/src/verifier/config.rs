@@ -581,6 +581,7 @@ impl<'a> PinnedCustomer<'a> {
         })?;
         let mistake = |what: &str| failed(format!("{}: {what}", customer.display()));
 
+        // The server share fits one key of each D-TA, so a share under any other key would give a useless token.
         let pins = config
             .dtas
             .iter()
@@ -674,6 +675,8 @@ impl LoadedVerifierConfig {
         let (miracl_client, miracl) = miracl.map(|(client, master, _)| (client, master)).unzip();
 
         let (previous, previous_client) = config.load_previous_key(permits)?.unzip();
+
+        // Devices are told apart by their master key's id, so with one id none would ever move to a new key.
         if previous
             .as_ref()
             .is_some_and(|old| old.master.id == master.id)

@@ -34,6 +34,7 @@ pub(super) async fn answer(call: &ForwardedPortalRequest) -> BufferedResponse {
         ),
     };
 
+    // Only an application's own pages may read the reply. Any sandboxed page has the opaque origin `null`.
     let is_known = |origin: &&str| {
         call.settings()
             .miracl_apps()
@@ -61,6 +62,7 @@ async fn route(call: &ForwardedPortalRequest) -> Result<Value> {
         _ => return Err(LoginRefusal::NotFound.into()),
     }
 
+    // The header proves nothing. It only selects one of the applications that may use MIRACL's client.
     let app = call
         .header("x-miracl-cid")
         .and_then(|id| call.settings().miracl_apps().find(|app| app.id == id))

@@ -320,6 +320,7 @@ fn read(
     header: &PermitFileHeader,
     list: &[IdentityHex],
 ) -> Result<(Option<PermitFileKeys>, PermitCounts), String> {
+    // An interrupted run may have left half a line.
     let mut lines = text
         .split_inclusive(|byte| *byte == b'\n')
         .filter(|line| line.ends_with(b"\n"));
@@ -369,6 +370,7 @@ fn read(
             _ => return Err(other()),
         }
 
+        // An identity counts only with all its days, so a resumed run fetches a partial one again.
         if days == u32::from(header.days) {
             complete.permits += usize::from(header.days);
             complete.identities += 1;

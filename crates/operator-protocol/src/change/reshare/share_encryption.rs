@@ -70,6 +70,8 @@ impl OneTimeKey {
     pub fn validate(&self) -> Result<ShareRecipient, &'static str> {
         let is_text = |byte: u8| byte == b'\n' || byte == b' ' || byte.is_ascii_graphic();
         let encrypted = &self.sealed;
+
+        // The authority passes this text on unread, so it must not carry control characters or grow without limit.
         if encrypted.len() > MAX_ENCRYPTED_KEY_LEN
             || !encrypted.starts_with(AGE_ARMOUR_HEADER)
             || !encrypted.bytes().all(is_text)
@@ -77,6 +79,7 @@ impl OneTimeKey {
             return Err("its private key is not an armoured age file of at most 16 KiB");
         }
 
+        // A plugin's recipient would need a program that the authority never starts.
         let recipient = self.recipient.as_str().parse::<ShareRecipient>().ok();
         recipient
             .filter(|recipient| !recipient.is_hardware())
