@@ -310,6 +310,9 @@ mod tests {
             "{lines:#?}"
         );
         assert_eq!(wrap_lines("", "one two"), ["one two"]);
+
+        let long_path = "/a folder".repeat(10);
+        assert_eq!(wrap_lines(&long_path, ""), [long_path.as_str()]);
     }
 
     #[test]

@@ -53,9 +53,7 @@ pub fn print_step(head: &str, text: &str) {
 
 /// Records a step, or else prints it as one line.
 pub fn print_step_line(line: &str) {
-    if !record(line) {
-        terminal_io::print_line(line);
-    }
+    print_step(line, "");
 }
 
 fn current() -> Option<&'static StepLog> {

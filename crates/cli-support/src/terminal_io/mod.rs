@@ -301,7 +301,7 @@ fn wrap_prompt(question: &str) -> String {
     )
 }
 
-/// Wraps `text` after `head` to 80 columns. Later lines are indented to align with the text.
+/// Wraps `text` after `head` to 80 columns. Later lines are indented to align with the text. `head` is never broken.
 #[must_use]
 pub fn wrap_lines(head: &str, text: &str) -> Vec<String> {
     let indent = " ".repeat(head.chars().count());
@@ -309,7 +309,7 @@ pub fn wrap_lines(head: &str, text: &str) -> Vec<String> {
     for word in text.split(' ') {
         let last = lines.last_mut().expect("there is a first line");
         let fits = last.chars().count() + word.chars().count() < COLUMNS;
-        if fits || last.trim().is_empty() {
+        if fits || text.is_empty() || last.trim().is_empty() {
             last.push_str(word);
             last.push(' ');
         } else {
