@@ -635,7 +635,7 @@ fn unreadable(path: &Path, error: &std::io::Error) -> Error {
         .remedy_is("run this as root, and keep only the instance's configuration in its directory")
 }
 
-pub(super) fn file_name(path: &Path) -> String {
+pub(crate) fn file_name(path: &Path) -> String {
     path.file_name()
         .unwrap_or_default()
         .to_string_lossy()

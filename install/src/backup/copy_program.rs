@@ -46,14 +46,7 @@ pub(super) fn install(instance: &Instance, kind: InstanceKind, destination: &Pat
 
     let path = instance.etc(OFFSITE_BACKUP_COMMAND);
     let program = program_text(instance, &destination)?;
-    // The file may be the operator's own work.
-    if path.symlink_metadata().is_ok() && *files::read(&path, MAX_FILE_LEN)? != program.as_bytes() {
-        let what = format!("{} exists already, and does something else", path.display());
-        return Err(conflict(what).remedy_is(format!(
-            "to replace it, run `rm {}`, and then the same command again",
-            shell_quote(&path)
-        )));
-    }
+    ensure_no_other_program(&path, &program)?;
 
     if Command::new("rsync").arg("--version").output().is_err() {
         return Err(failed("the copy needs rsync, which is not installed")
@@ -62,6 +55,18 @@ pub(super) fn install(instance: &Instance, kind: InstanceKind, destination: &Pat
 
     grant_write_access(instance, &destination)?;
     instance.write_file(&path, program.as_bytes(), ("root", None), 0o755)
+}
+
+/// Refuses to replace a different program, which may be the operator's own work.
+fn ensure_no_other_program(path: &Path, program: &str) -> Result {
+    if path.symlink_metadata().is_ok() && *files::read(path, MAX_FILE_LEN)? != program.as_bytes() {
+        let what = format!("{} exists already, and does something else", path.display());
+        return Err(conflict(what).remedy_is(format!(
+            "to replace it, run `rm {}`, and then the same command again",
+            shell_quote(path)
+        )));
+    }
+    Ok(())
 }
 
 fn program_text(instance: &Instance, destination: &Path) -> Result<String> {

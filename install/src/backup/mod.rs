@@ -22,6 +22,7 @@ use auditor::MirrorOutcome;
 use base::error::{ErrorContext, conflict, failed, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::paths::shell_quote;
+use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
 use ceremony::cli::backup::read_backup;
@@ -43,7 +44,7 @@ use zeroize::Zeroizing;
 pub(crate) use self::backup_set::BackupSet;
 use self::backup_set::file_timestamp;
 use self::capture::ADDED_FILES;
-pub(crate) use self::capture::real_path;
+pub(crate) use self::capture::{file_name, real_path};
 pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
 pub use self::configuration::ConfigBackup;
@@ -132,7 +133,7 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, destination: &Path
         let what = format!("no complete backup has reached {}", destination.display());
         return Err(failed(what).remedy_is(off_site::remedy(instance, kind)));
     }
-    let copy = destination.join(capture::file_name(&real_path(&folder)));
+    let copy = destination.join(file_name(&real_path(&folder)));
     let done = format!(
         "It is copied to {}, as every later backup will be.",
         copy.display()
@@ -164,6 +165,14 @@ pub(crate) fn log_copy_path(folder: &Path) -> PathBuf {
         true => displaced,
         false => log,
     }
+}
+
+/// The origin with which a checkpoint or a verifier key begins.
+pub(crate) fn origin_in(file: &Path) -> Option<String> {
+    let text = files::read_text(file.is_file().then_some(file)?, MAX_FILE_LEN).ok()?;
+    let origin = text.split(['+', '\n']).next()?;
+    let id = hex::decode(origin.strip_prefix("dta/")?).ok()?;
+    (id.len() == 32).then(|| origin.to_owned())
 }
 
 pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
@@ -265,19 +274,30 @@ fn write_dta(instance: &Instance, set: &BackupSet, configuration: Result<ConfigB
         &set.state_file(),
     )?;
     files::drop_page_cache(&set.state_file());
+
+    complete_dta_set(
+        instance,
+        set,
+        configuration?,
+        &config.state_dir.join(AUDIT_DIR),
+    )
+}
+
+/// Adds the configuration and a copy of `log` to a set that has its state, and stamps it.
+fn complete_dta_set(
+    instance: &Instance,
+    set: &BackupSet,
+    configuration: ConfigBackup,
+    log: &Path,
+) -> Result {
     let backup = read_backup(&set.state_file())?;
 
-    let json = finalise_configuration(configuration?, set)?;
+    let json = finalise_configuration(configuration, set)?;
     files::create(&set.config_file(), &json, FileVisibility::Secret)?;
 
     let folder = instance.backup_folder(InstanceKind::Dta);
     let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
-    copy_log(
-        &config.state_dir.join(AUDIT_DIR),
-        &key,
-        backup.chain(),
-        &folder,
-    )?;
+    copy_log(log, &key, backup.chain(), &folder)?;
     files::replace(
         &folder.join(VKEY_FILE),
         key.to_file().as_bytes(),
@@ -336,7 +356,7 @@ fn finalise_configuration(
 fn write_stamp(set: &BackupSet, state_digest: Hash) -> Result {
     let state = set.state_file();
     let stamped = BackupStamp {
-        backup: capture::file_name(&state),
+        backup: file_name(&state),
         fingerprint: state_digest,
         sha256: set.hashes()?,
     };

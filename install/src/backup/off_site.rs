@@ -5,12 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base::Result;
 use base::error::{refused, usage};
 use base::files::{self, FileVisibility};
 use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
+use base::{Error, Result};
 use cli_support::instance_files::create_error;
 use cli_support::terminal_io::print_diagnostic;
 use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, output};
@@ -18,7 +18,7 @@ use rustix::fs::{major, statfs};
 use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN};
 
 use super::capture::{file_name, real_path};
-use super::{BackupSet, find_instance_with_folder, restore_prerequisites};
+use super::{BackupSet, VKEY_FILE, find_instance_with_folder, origin_in, restore_prerequisites};
 
 /// One second, plus the tick by which the kernel's clock for files lags.
 const MTIME_GRANULARITY: Duration = Duration::from_millis(1_020);
@@ -161,35 +161,53 @@ fn ensure_no_later_backup(instance: &Instance, kind: InstanceKind, destination: 
         if let Some(theirs) = stamped_name(BackupStampFile::LastBackup, &copy)
             && is_rolled_back(&folder, &theirs)
         {
-            let what = format!(
-                "{} contains the newer backup {theirs}, which is not on this machine",
-                copy.display()
-            );
-
-            let copy = shell_quote(&copy);
-            let restore = match kind {
-                InstanceKind::Dta => format!(
-                    "`dta restore {copy} --backup {theirs} --replace --log-is-lost{}`",
-                    instance.root_flag()
-                ),
-                // A restore in place would keep the login's older keys.
-                InstanceKind::Login => format!(
-                    "`dta restore {copy}` on an empty machine. If the login service's keys have not changed since, \
-                     you can instead run `dta restore {copy}/{theirs} --instance {}{}` here, and then rename the \
-                     off-site folder",
-                    instance.name,
-                    instance.root_flag()
-                ),
-            };
-
-            return Err(refused(what).remedy_is(format!(
-                "if this machine was rolled back to a snapshot, stop the instance and run {restore}. If only its \
-                 backup folder was lost, rename the off-site folder, and copy again"
-            )));
+            return Err(later_backup_error(instance, kind, &copy, &theirs));
         }
     }
 
     Ok(())
+}
+
+/// The refusal of a `copy` that has the backup `theirs`, which this machine lacks.
+fn later_backup_error(instance: &Instance, kind: InstanceKind, copy: &Path, theirs: &str) -> Error {
+    // A removed D-TA, such as a trial, has left its backups under the same name. They cannot replace this one's state.
+    let own_origin = origin_in(&instance.backup_folder(kind).join(VKEY_FILE))
+        .or_else(|| origin_in(&instance.etc(VKEY_FILE)));
+    let origins = own_origin.zip(origin_in(&copy.join(VKEY_FILE)));
+    if origins.is_some_and(|(ours, other)| ours != other) {
+        let what = format!("{} contains the backups of another D-TA", copy.display());
+        return refused(what).remedy_is(
+            "if that D-TA was removed, rename the off-site folder, and copy again. Otherwise copy to another directory",
+        );
+    }
+
+    let what = format!(
+        "{} contains the newer backup {theirs}, which is not on this machine",
+        copy.display()
+    );
+
+    let copy = shell_quote(copy);
+    let restore = match kind {
+        InstanceKind::Dta => format!(
+            "`dta restore {copy} --backup {theirs} --replace --log-is-lost{}`",
+            instance.root_flag()
+        ),
+        // A restore in place would keep the login's older keys.
+        InstanceKind::Login => format!(
+            "`dta restore {copy}` on an empty machine. If the login service's keys have not changed since, \
+             you can instead run `dta restore {copy}/{theirs} --instance {}{}` here, and then rename the \
+             off-site folder",
+            instance.name,
+            instance.root_flag()
+        ),
+    };
+
+    // Only the recovery key would show whose backups a login service's are.
+    refused(what).remedy_is(format!(
+        "if this machine was rolled back to a snapshot, stop the instance and run {restore}. If only its \
+         backup folder was lost, or those backups are of a removed instance with the same name, rename the \
+         off-site folder, and copy again"
+    ))
 }
 
 /// Whether the machine's folder was rolled back to before `backup`, which the off-site copy has. The folder's later

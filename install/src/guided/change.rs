@@ -14,7 +14,7 @@ use cli_support::{Instance, InstanceKind, settings};
 use client::config::DtaPins;
 use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
 use login_server::verifier::operator::LoginOperatorRequest;
-use login_server::verifier::{Config, VerifierStatus, call_verifier};
+use login_server::verifier::{Config, LoginClusterStatus, VerifierStatus, call_verifier};
 use server_support::process::run_blocking;
 
 use super::answers::{self, ReceivedAnswer};
@@ -374,7 +374,12 @@ impl<'a> MembershipChange<'a> {
         backup::create(self.instance, InstanceKind::Login)?;
 
         let status: VerifierStatus = call_verifier(&self.config, &LoginOperatorRequest::Status)?;
-        if status.cluster.is_some_and(|cluster| !cluster.agrees()) {
+        self.ensure_machines_agree(status.cluster.as_ref())
+    }
+
+    /// Refuses to go on while another verifier pins the old keys, which the finish wipes.
+    fn ensure_machines_agree(&self, cluster: Option<&LoginClusterStatus>) -> Result {
+        if cluster.is_some_and(|cluster| !cluster.agrees()) {
             return Err(conflict("other machines of this login service still have the old configuration").remedy_is(format!(
                 "copy {} and the ca-*.pem files in the same directory to each machine, reload their verifiers, and \
                  run the same command again",

@@ -16,6 +16,7 @@ use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, settings};
 use client::{Client, DtaSelection, PermitDate, failure};
+use login::dta_logs::DtaLogFindings;
 use login::id_tokens::IdTokenKey;
 use login::{DeviceState, MINUTE, Seconds};
 use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
@@ -748,8 +749,7 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
     Ok(())
 }
 
-/// Acknowledges what was done with the old keys, if this change `answers_a_theft`. An alarm about the key `in_use` stays,
-/// and so does one about keys that a D-TA is known to serve.
+/// Acknowledges what was done with the old keys, if this change resolves that alarm.
 fn acknowledge_alarm(
     config: &Config,
     in_use: &str,
@@ -758,6 +758,30 @@ fn acknowledge_alarm(
 ) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let findings = status.logs.unwrap_or_default().findings;
+
+    if may_acknowledge(&findings, in_use, answers_a_theft, agreed)? {
+        call_verifier::<VerifierStatus>(
+            config,
+            &LoginOperatorRequest::Acknowledge(findings.found),
+        )?;
+        // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
+        call_verifier::<()>(
+            config,
+            &LoginOperatorRequest::AwaitSuspension(findings.unsuspended),
+        )?;
+        terminal_io::print_line("The alarm about the old signing key is acknowledged.");
+    }
+    Ok(())
+}
+
+/// Whether a change that `answers_a_theft` has an alarm to acknowledge. An alarm about the key `in_use` stays, and so does
+/// one about keys that a D-TA is known to serve.
+fn may_acknowledge(
+    findings: &DtaLogFindings,
+    in_use: &str,
+    answers_a_theft: bool,
+    agreed: &ConfirmedKeyChange,
+) -> Result<bool> {
     let is_open = findings.unacknowledged() > 0;
 
     if is_open && !answers_a_theft || findings.unknown.iter().any(|one| one.keyid == in_use) {
@@ -771,19 +795,7 @@ fn acknowledge_alarm(
 
     let mut old = agreed.to_suspend.iter();
     let is_served = old.any(|one| one.was_served && findings.unsuspended.contains(&one.name()));
-    if answers_a_theft && !is_served && (is_open || findings.cannot_tell_at.is_some()) {
-        call_verifier::<VerifierStatus>(
-            config,
-            &LoginOperatorRequest::Acknowledge(findings.found),
-        )?;
-        // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
-        call_verifier::<()>(
-            config,
-            &LoginOperatorRequest::AwaitSuspension(findings.unsuspended),
-        )?;
-        terminal_io::print_line("The alarm about the old signing key is acknowledged.");
-    }
-    Ok(())
+    Ok(answers_a_theft && !is_served && (is_open || findings.cannot_tell_at.is_some()))
 }
 
 fn print_summary(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChange) -> Result {

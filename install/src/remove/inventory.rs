@@ -9,16 +9,15 @@ use std::path::{Path, PathBuf};
 use audit::files::CHECKPOINT;
 use base::Result;
 use base::error::{conflict, failed};
-use base::files::{self, low_level};
-use base::text::MAX_FILE_LEN;
+use base::files::low_level;
 use ceremony::cli::STATE_ENTRIES;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind};
 use login_server::verifier::database::SEEN_DIR;
 use operator_protocol::log_names::AUDIT_DIR;
 
-use super::{exists, file_name, references};
-use crate::backup::{VKEY_FILE, is_unit_of, real_path};
+use super::{exists, references};
+use crate::backup::{VKEY_FILE, file_name, is_unit_of, origin_in, real_path};
 use crate::systemd_units;
 
 /// In `/etc/dta`: the directory that all tunnels share.
@@ -158,7 +157,7 @@ impl Inventory {
     fn add_entries(&mut self, directory: &Path, is_own: impl Fn(&str) -> bool) {
         let (own, others): (Vec<_>, Vec<_>) = entries(directory)
             .into_iter()
-            .partition(|path| is_own(file_name(path)));
+            .partition(|path| is_own(&file_name(path)));
         self.paths.extend(own);
 
         let shown = directory.display();
@@ -209,10 +208,10 @@ pub(super) fn unit_files(instance: &Instance) -> Vec<PathBuf> {
                 links.extend(
                     entries(&path)
                         .into_iter()
-                        .filter(|it| is_own(file_name(it))),
+                        .filter(|it| is_own(&file_name(it))),
                 );
             }
-            _ if is_own(name) => others.push(path),
+            _ if is_own(&name) => others.push(path),
             _ => {}
         }
     }
@@ -250,14 +249,6 @@ pub(super) fn log_origin(instance: &Instance) -> Option<String> {
         .has_role("authority")
         .then(|| instance.etc(VKEY_FILE));
     origin_in(&state_dir.join(AUDIT_DIR).join(CHECKPOINT)).or_else(|| origin_in(&key?))
-}
-
-/// The origin with which a checkpoint or a verifier key begins.
-pub(super) fn origin_in(file: &Path) -> Option<String> {
-    let text = files::read_text(file.is_file().then_some(file)?, MAX_FILE_LEN).ok()?;
-    let origin = text.split(['+', '\n']).next()?;
-    let id = hex::decode(origin.strip_prefix("dta/")?).ok()?;
-    (id.len() == 32).then(|| origin.to_owned())
 }
 
 /// Refuses a mount at or below one of `paths`. What is mounted there may be anybody's, such as the off-site backups.

@@ -10,7 +10,8 @@ use base::error::conflict;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind, RESTORE_MARKER};
 
-use super::{file_name, inventory, unfinished_folder, working_files};
+use super::{inventory, unfinished_folder, working_files};
+use crate::backup::file_name;
 use crate::login_selector::REQUEST_FILE;
 
 /// The command that is about to write an instance's files.

@@ -28,7 +28,7 @@ use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
 
 use self::inventory::Inventory;
-use crate::backup::real_path;
+use crate::backup::{file_name, real_path};
 use crate::steps;
 
 const REMOVED_DIR: &str = "var/lib/dta-removed";
@@ -67,7 +67,7 @@ pub fn remove(args: &RemoveArgs) -> Result {
 
     let unfinished = unfinished_folder(&instance);
     let mut record = RemovalRecord::read(&unfinished)?;
-    record.add_findings(&instance)?;
+    record.add_current_paths(&instance)?;
     if record.moved.is_empty() && !unfinished.exists() {
         let folder = finished_folders(&instance).pop();
         let folder = folder.ok_or_else(|| unknown_name_error(&instance))?;
@@ -125,8 +125,8 @@ impl RemovalRecord {
         record.moved.iter().all(is_plain).then_some(record)
     }
 
-    /// Adds what the machine has of the instance now. Refuses if any path must not move.
-    fn add_findings(&mut self, instance: &Instance) -> Result {
+    /// Adds the paths that the instance has on this machine now. Refuses if any of them must not move.
+    fn add_current_paths(&mut self, instance: &Instance) -> Result {
         let is_first_look = self.moved.is_empty();
         let Inventory { mut paths, remains } = Inventory::take(instance)?;
         paths.extend(working_files::belonging_to(instance));
@@ -187,7 +187,7 @@ fn confirm_removal(instance: &Instance, record: &RemovalRecord, is_given: bool) 
 fn carry_out(instance: &Instance, record: &mut RemovalRecord) -> Result<PathBuf> {
     processes::stop_units(instance)?;
     // The services may have written further files while the question was open.
-    record.add_findings(instance)?;
+    record.add_current_paths(instance)?;
     processes::ensure_none_uses(&record.moved)?;
 
     let unfinished = unfinished_folder(instance);
@@ -295,11 +295,6 @@ fn finished_folders(instance: &Instance) -> Vec<PathBuf> {
 /// Unlike [`Path::exists`], this is true for a broken link.
 fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
-}
-
-fn file_name(path: &Path) -> &str {
-    let name = path.file_name().and_then(|name| name.to_str());
-    name.unwrap_or_default()
 }
 
 #[cfg(test)]

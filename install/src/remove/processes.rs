@@ -11,9 +11,8 @@ use base::error::{conflict, failed};
 use cli_support::Instance;
 use cli_support::instance_files::entries;
 
-use super::file_name;
 use super::references::{is_within, location};
-use crate::backup::is_unit_of;
+use crate::backup::{file_name, is_unit_of};
 use crate::steps;
 
 /// A timer may start its service between the listing and the stop, and a backup that ends starts its copy.
@@ -72,9 +71,13 @@ fn list_units(instance: &Instance, states: &str) -> Result<Vec<String>> {
 
 /// Refuses while a process was started with one of these files, has one open, or listens on one.
 pub(super) fn ensure_none_uses(paths: &[PathBuf]) -> Result {
+    ensure_none_in(Path::new("/proc"), paths)
+}
+
+fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
     let locations = Vec::from_iter(paths.iter().map(|path| location(path)));
     let mut users = Vec::new();
-    for process in entries(Path::new("/proc")) {
+    for process in entries(proc) {
         let Ok(pid) = file_name(&process).parse::<u32>() else {
             continue;
         };

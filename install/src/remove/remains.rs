@@ -9,7 +9,7 @@ use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 
 use super::references::{self, is_within};
 use super::working_files;
-use crate::backup::{real_path, recovery_key};
+use crate::backup::{file_name, real_path, recovery_key};
 use crate::hsms;
 
 /// One sentence for each thing that stays when `moved` is gone.
@@ -68,7 +68,8 @@ pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
 fn hsm_tokens(instance: &Instance) -> Vec<String> {
     let mut tokens = Vec::new();
     for file in entries(&instance.config_dir()) {
-        let stem = super::file_name(&file).strip_suffix(".toml");
+        let name = file_name(&file);
+        let stem = name.strip_suffix(".toml");
         let setting = |key| instance.setting(stem?, key).pop();
         let Some((label, module)) = setting("token_label").zip(setting("module")) else {
             continue;

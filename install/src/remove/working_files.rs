@@ -12,9 +12,9 @@ use cli_support::instance_files::entries;
 use operator_protocol::plan::CeremonyPlan;
 use quorum::{Manifest, ManifestHash, SignedManifest};
 
-use super::inventory::{log_origin, origin_in};
-use super::{REMOVED_DIR, file_name, finished_folders};
-use crate::backup::{VKEY_FILE, real_path, recovery_key};
+use super::inventory::log_origin;
+use super::{REMOVED_DIR, finished_folders};
+use crate::backup::{VKEY_FILE, file_name, origin_in, real_path, recovery_key};
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps::{DtaSubprocess, read_armoured};
@@ -193,7 +193,7 @@ fn holder_keys(plan_file: &Path, directory: &Path, moving: &[PathBuf]) -> Vec<Pa
         }
 
         found.extend(files_where(directory, |name| {
-            let ending = name.strip_prefix(file_name(&key));
+            let ending = name.strip_prefix(&file_name(&key));
             ending.is_some_and(|it| it.is_empty() || it == ".pub" || it.starts_with(".seen"))
         }));
     }
@@ -249,6 +249,6 @@ fn files_ending_in(directory: &Path, ending: &str) -> Vec<PathBuf> {
 
 fn files_where(directory: &Path, has_name: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     let mut files = entries(directory);
-    files.retain(|file| has_name(file_name(file)) && file.is_file());
+    files.retain(|file| has_name(&file_name(file)) && file.is_file());
     files
 }

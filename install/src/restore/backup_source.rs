@@ -78,11 +78,7 @@ impl BackupSource {
 
     /// The name of the state's file.
     pub(super) fn name(&self) -> String {
-        self.state
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned()
+        backup::file_name(&self.state)
     }
 
     /// Reads the configuration, and checks the state's hash against it. Asks for a login service's recovery key unless
