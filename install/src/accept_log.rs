@@ -15,7 +15,7 @@ use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{self, VerifierStatus, database};
 use server_support::file_ownership::ChownOnDrop;
 use server_support::process::run_blocking;
-use wire::api::NewLogCause;
+use wire::api::{NewLogCause, NewLogInfo};
 
 use crate::login_selector::LoginSelector;
 
@@ -201,36 +201,11 @@ impl LogAcceptanceArgs {
     /// Shows what the D-TA says, and asks. Returns what it has shown, or `None` if there is nothing to accept.
     fn confirm_new_log(&self, review: &LogReview) -> Result<Option<String>> {
         let LogReview { dta, size, .. } = review;
-        let claim = match &review.began {
-            _ if review.seen.is_none() && !review.is_refused => return Ok(None),
-            Some(began) => {
-                let how = match began.cause {
-                    NewLogCause::Restore => "restored",
-                    NewLogCause::Recovery => "recovered on a new HSM",
-                };
-                let made = began
-                    .backup_made
-                    .map(|made| format_time(made.cast_signed()));
-                format!(
-                    "{dta} says that it was {how} at {}, from a backup{} with the SHA-256 {}.",
-                    format_time(began.time.cast_signed()),
-                    made.map(|made| format!(" of {made}")).unwrap_or_default(),
-                    began.backup
-                )
-            }
-            None if !review.is_refused => return Ok(None),
-            None if self.without_reason => format!("{dta} gives NO REASON for its new log."),
-            None => {
-                let what = format!(
-                    "the audit log of {dta} does not match the log that you verified earlier, and {dta} gives no reason"
-                );
-                return Err(refused(what).remedy_is(format!(
-                    "somebody may have rolled back the D-TA: tell its operators and auditors. Pass --dta {dta} \
-                     --without-reason only if they confirm a restore"
-                )));
-            }
-        };
+        if !review.is_refused && (review.seen.is_none() || review.began.is_none()) {
+            return Ok(None);
+        }
 
+        let claim = self.describe_claim(dta, review.began.as_ref())?;
         let gone = match review.seen {
             Some(seen) => format!(
                 "Up to {} missing.",
@@ -258,5 +233,64 @@ impl LogAcceptanceArgs {
         let otherwise = "the D-TA's replies will still be refused; tell its operators and auditors";
         confirm(self.yes, "Have they confirmed it?", otherwise)?;
         Ok(Some(shown))
+    }
+
+    /// What a D-TA says about its new log. Without a reason, the new log may hide a rollback, so that needs a flag.
+    fn describe_claim(&self, dta: &str, began: Option<&NewLogInfo>) -> Result<String> {
+        let claim = match began {
+            Some(began) => {
+                let how = match began.cause {
+                    NewLogCause::Restore => "restored",
+                    NewLogCause::Recovery => "recovered on a new HSM",
+                };
+                let made = began
+                    .backup_made
+                    .map(|made| format_time(made.cast_signed()));
+                format!(
+                    "{dta} says that it was {how} at {}, from a backup{} with the SHA-256 {}.",
+                    format_time(began.time.cast_signed()),
+                    made.map(|made| format!(" of {made}")).unwrap_or_default(),
+                    began.backup
+                )
+            }
+            None if self.without_reason => format!("{dta} gives NO REASON for its new log."),
+            None => {
+                let what = format!(
+                    "the audit log of {dta} does not match the log that you verified earlier, and {dta} gives no reason"
+                );
+                return Err(refused(what).remedy_is(format!(
+                    "somebody may have rolled back the D-TA: tell its operators and auditors. Pass --dta {dta} \
+                     --without-reason only if they confirm a restore"
+                )));
+            }
+        };
+        Ok(claim)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::assert_refused;
+
+    #[test]
+    fn a_log_that_begins_anew_without_a_reason_needs_its_own_flag() {
+        let mut decision = LogAcceptanceArgs {
+            dta: None,
+            without_reason: false,
+            yes: true,
+        };
+        assert_refused(
+            decision.describe_claim("east", None),
+            "east gives no reason",
+        );
+
+        decision.without_reason = true;
+        assert!(
+            decision
+                .describe_claim("east", None)
+                .unwrap()
+                .contains("NO REASON")
+        );
     }
 }

@@ -26,6 +26,8 @@ mod setup;
 mod setup_args;
 mod steps;
 mod systemd_units;
+#[cfg(test)]
+mod testing;
 mod unlock;
 
 pub use accept_log::{CustomerAcceptLogArgs, accept_log};

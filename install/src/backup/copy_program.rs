@@ -114,3 +114,32 @@ fn grant_write_access(instance: &Instance, destination: &Path) -> Result {
         shell_quote(destination)
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestMachine;
+
+    #[test]
+    fn only_the_same_program_is_written_again() {
+        let machine = TestMachine::new();
+        let file = machine.write("copy-backup", "restic");
+        machine.assert_refuses("exists already, and does something else", || {
+            ensure_no_other_program(&file, "rsync")
+        });
+        ensure_no_other_program(&file, "restic").unwrap();
+    }
+
+    #[test]
+    fn no_program_is_written_for_a_directory_on_the_instances_own_disk() {
+        let machine = TestMachine::with_dta_files("");
+        std::fs::create_dir(machine.path("mnt")).unwrap();
+        machine.assert_refuses("is on this machine's own file system", || {
+            install(
+                &machine.instance("east"),
+                InstanceKind::Dta,
+                &machine.path("mnt"),
+            )
+        });
+    }
+}

@@ -12,6 +12,8 @@ pub(crate) mod freshness;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
 pub(crate) mod restore_prerequisites;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -489,3 +491,6 @@ fn print_left_out(instance: &Instance, kind: InstanceKind, left_out: &[PathBuf])
 
     print_wrapped("note: ", &note);
 }
+
+#[cfg(test)]
+mod tests;

@@ -355,6 +355,7 @@ fn find_flaw(program: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{TestDta, assert_refused};
 
     #[test]
     fn only_a_local_rsync_needs_the_check() {
@@ -389,5 +390,51 @@ mod tests {
         };
         assert_ne!(back_up()?, back_up()?);
         Ok(())
+    }
+
+    /// An instance without files, on another file system than any temporary directory.
+    fn instance_elsewhere() -> Instance {
+        Instance::at("east", Path::new("/proc/no-root"))
+    }
+
+    #[test]
+    fn a_destination_in_memory_is_refused() {
+        let destination = tempfile::tempdir_in("/dev/shm").unwrap();
+        let checked =
+            check_destination(&instance_elsewhere(), InstanceKind::Dta, destination.path());
+        assert_refused(checked, "is in this machine's memory");
+    }
+
+    #[test]
+    fn a_newer_backup_is_found_in_the_destination_or_in_its_folder() {
+        let dta = TestDta::new();
+        dta.back_up();
+        for destination in [dta.folder(), dta.folder().with_file_name("")] {
+            dta.machine.assert_refuses("contains the newer backup", || {
+                check_destination(&instance_elsewhere(), InstanceKind::Dta, &destination)
+            });
+        }
+    }
+
+    #[test]
+    fn only_the_d_tas_own_newer_backup_is_offered_for_a_restore() {
+        let dta = TestDta::new();
+        let set = dta.back_up();
+        let copy = dta.machine.path("copy");
+        for name in ["last-backup", VKEY_FILE] {
+            dta.machine
+                .write(copy.join(name), dta.machine.read(dta.folder().join(name)));
+        }
+        ensure_no_later_backup(&dta.instance, InstanceKind::Dta, &copy).unwrap();
+
+        std::fs::remove_file(set.state_file()).unwrap();
+        let checked = ensure_no_later_backup(&dta.instance, InstanceKind::Dta, &copy);
+        assert_refused(checked, "--replace --log-is-lost");
+
+        let successor = TestDta::new();
+        std::fs::remove_file(successor.back_up().state_file()).unwrap();
+        let checked = ensure_no_later_backup(&successor.instance, InstanceKind::Dta, &copy);
+        let error = assert_refused(checked, "contains the backups of another D-TA");
+        assert!(!error.remedy().unwrap().contains("dta restore"));
     }
 }

@@ -399,6 +399,7 @@ pub(crate) fn decrypt(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{TestMachine, assert_refused, signing_key};
 
     #[test]
     fn a_key_is_found_as_people_keep_it_and_a_mistyped_one_is_not() {
@@ -420,5 +421,112 @@ mod tests {
         ] {
             assert!(parse(&broken).is_none(), "{broken}");
         }
+    }
+
+    /// A login service that has made its request.
+    fn requested_login(machine: &TestMachine) -> Instance {
+        let login = machine.instance("login");
+        machine.write(
+            login.etc(REQUEST_FILE),
+            machine.request(&signing_key()).to_armour(),
+        );
+        login
+    }
+
+    #[test]
+    fn a_key_is_not_written_into_a_directory_that_is_backed_up() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let folder = login.backup_folder(InstanceKind::Login);
+        std::fs::create_dir_all(&folder).unwrap();
+        for directory in [login.config_dir(), folder] {
+            machine.assert_refuses(
+                "must not be stored in a directory that is backed up",
+                || configure(&login, &directory.join("key")),
+            );
+        }
+    }
+
+    #[test]
+    fn a_key_in_the_place_of_a_path_is_refused_and_not_repeated() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let literal = machine.path("age-secret-key-1qqq");
+        for error in [
+            machine.assert_refuses("on the command line", || configure(&login, &literal)),
+            machine.assert_refuses("on the command line", || read(&literal)),
+            machine.assert_refuses("on the command line", || is_in_use(&login, &literal)),
+            machine.assert_refuses("does not name an existing file", || {
+                read(&machine.path("qqq"))
+            }),
+        ] {
+            assert!(!format!("{:?}", error.lines()).contains("qqq"));
+        }
+    }
+
+    #[test]
+    fn a_key_that_was_taken_off_the_machine_is_not_generated_anew() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let file = machine.path("key");
+        configure(&login, &file).unwrap();
+        let in_use = recipient(&login).unwrap();
+
+        std::fs::remove_file(&file).unwrap();
+        configure(&login, &file).unwrap();
+        assert!(recipient(&login).unwrap() == in_use && !file.exists());
+    }
+
+    #[test]
+    fn a_file_without_a_key_is_neither_used_nor_replaced() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let notes = machine.write("notes", "no key");
+        machine.assert_refuses("contains no recovery key", || configure(&login, &notes));
+
+        // Otherwise the backups would go on without the secrets.
+        machine.write(login.etc(PUBLIC_KEY_FILE), "damaged");
+        machine.assert_refuses("contains no public key", || recipient(&login));
+    }
+
+    #[test]
+    fn the_key_of_an_earlier_service_with_the_same_name_is_not_taken_unasked() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let file = machine.path("login.recovery-key");
+        generate(&login, &file).unwrap();
+        ensure_absent_or_own(&login, &file).unwrap();
+
+        let successor = requested_login(&machine);
+        machine.assert_refuses("was not generated for this login service", || {
+            ensure_absent_or_own(&successor, &file)
+        });
+    }
+
+    #[test]
+    fn only_the_own_draft_of_a_key_is_deleted() {
+        let machine = TestMachine::new();
+        let login = requested_login(&machine);
+        let own = machine.path(".dta-aaaaaa");
+        generate(&login, &own).unwrap();
+        let other = machine.write(".dta-bbbbbb", "a holder's share");
+
+        generate(&login, &machine.path("key")).unwrap();
+        assert!(!own.exists() && other.exists());
+    }
+
+    #[test]
+    fn another_key_is_told_from_a_damaged_backup() {
+        let key = x25519::generate();
+        let encrypted = encrypt(&key.to_public(), b"secrets").unwrap();
+        let file = Path::new("backup");
+        assert_refused(
+            decrypt(&x25519::generate(), file, &encrypted),
+            "does not decrypt",
+        );
+        assert_refused(
+            decrypt(&key, file, &encrypted[..encrypted.len() - 1]),
+            "is damaged",
+        );
     }
 }

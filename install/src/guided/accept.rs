@@ -372,3 +372,77 @@ fn print_request(
     print_hash("sha256", &request.hash().0);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    use crate::testing::{TestMachine, assert_refused, serve_operator_socket};
+
+    /// The customer `shop`, which is served under the signing key `one`.
+    fn shop() -> Value {
+        let key = json!({ "keyid": "one", "alg": "ed25519", "roles": ROLES, "revoked": false });
+        json!({ "name": "shop", "status": "active", "keys": [], "signing_keys": [key], "policy": CustomerPolicy::default() })
+    }
+
+    #[test]
+    fn a_request_gets_neither_the_name_nor_the_key_of_another_customer() {
+        let machine = TestMachine::new();
+        serve_operator_socket(
+            &machine.path("operator.sock"),
+            &json!({ "customers": [shop()] }),
+        );
+        let socket = OperatorSocketArgs::from_path(machine.path("operator.sock"));
+
+        assert!(is_registered(&socket, "shop", "one").unwrap());
+        assert!(!is_registered(&socket, "bank", "two").unwrap());
+        assert_refused(
+            is_registered(&socket, "shop", "two"),
+            "has a different signing key",
+        );
+        assert_refused(
+            is_registered(&socket, "bank", "one"),
+            "belongs to the customer shop",
+        );
+    }
+
+    #[test]
+    fn a_request_lifts_no_block_that_an_operator_has_set() {
+        let policy = |customer| serving_policy(serde_json::from_value(customer).unwrap(), "one");
+        policy(shop()).unwrap();
+
+        for (pointer, member, value, refusal) in [
+            (
+                "/signing_keys/0",
+                "revoked",
+                json!(true),
+                "is revoked or not valid now",
+            ),
+            (
+                "/signing_keys/0",
+                "not_after",
+                json!(1),
+                "is revoked or not valid now",
+            ),
+            (
+                "/signing_keys/0",
+                "not_before",
+                json!(u64::MAX),
+                "is revoked or not valid now",
+            ),
+            (
+                "/signing_keys/0",
+                "roles",
+                json!(ROLES[1..]),
+                "is missing the role",
+            ),
+            ("", "status", json!("suspended"), "is suspended"),
+            ("/policy", "operations", json!(["time-permit"]), "forbids"),
+        ] {
+            let mut customer = shop();
+            customer.pointer_mut(pointer).unwrap()[member] = value;
+            assert_refused(policy(customer), refusal);
+        }
+    }
+}

@@ -455,3 +455,73 @@ impl<'a> MembershipChange<'a> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::testing::add_login_set;
+    use crate::testing::{TestMachine, assert_refused};
+
+    fn membership_change(instance: &Instance) -> MembershipChange<'_> {
+        MembershipChange {
+            instance,
+            config: Config::read(&instance.config_file("verifier")).unwrap(),
+            no_wait: true,
+        }
+    }
+
+    #[test]
+    fn old_keys_are_not_wiped_before_the_new_pins_are_off_site() {
+        let machine = TestMachine::with_login_files();
+        let login = machine.instance("login");
+        backup::recovery_key::configure(&login, &machine.path("key")).unwrap();
+        add_login_set(&login);
+        backup::run_copied(&machine.args("")).unwrap();
+        let change = membership_change(&login);
+        change.ensure_off_site_backup().unwrap();
+
+        machine.edit(login.etc("customer.toml"), "dta-1", "renamed");
+        add_login_set(&login);
+        machine.assert_refuses(
+            "no backup with the new configuration has been copied",
+            || change.finish(),
+        );
+    }
+
+    #[test]
+    fn old_keys_are_not_wiped_while_another_machine_pins_them() {
+        let machine = TestMachine::with_login_files();
+        let login = machine.instance("login");
+        let check = |settings: [&str; 2]| {
+            let verifiers = settings.map(|it| serde_json::json!({ "name": "", "release": "1", "settings": it, "seen_at": 0 }));
+            let cluster = serde_json::json!({ "fsync": true, "synchronous": true, "standbys": 0, "verifiers": verifiers });
+            membership_change(&login)
+                .ensure_machines_agree(Some(&serde_json::from_value(cluster).unwrap()))
+        };
+
+        check(["new", "new"]).unwrap();
+        assert_refused(check(["new", "old"]), "still have the old configuration");
+    }
+
+    #[test]
+    fn a_theft_is_not_taken_for_an_ordinary_change() {
+        let machine = TestMachine::with_login_files();
+        for flag in ["--stolen", "--recovery-key ~/key"] {
+            machine.assert_refuses("apply only to a key rotation", || {
+                change(&machine.args(flag))
+            });
+        }
+    }
+
+    #[test]
+    fn only_a_member_can_be_removed() {
+        let machine = TestMachine::with_login_files();
+        let login = machine.instance("login");
+        let change = membership_change(&login);
+        let leaving =
+            |name: &str| change.leaving_members(&change.load_pins()?, &[name.to_owned()], &[]);
+
+        assert_eq!(leaving("dta-1").unwrap(), ["dta-1"]);
+        assert_refused(leaving("dta-2"), "is not a member that can be removed");
+    }
+}

@@ -476,3 +476,78 @@ impl<'a> GuidedInit<'a> {
 fn load_proxy_config(instance: &Instance) -> Option<proxy::Config> {
     server_support::config::load(&instance.config_file("proxy")).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestMachine;
+
+    /// Runs `dta init`. The flag `--softhsm` ends a run that no earlier check has refused.
+    fn init(machine: &TestMachine, flags: &str) -> Result {
+        initialise(machine.args(&format!(
+            "east --verbose --softhsm --plan ~/plan.toml --out ~/out {flags}"
+        )))
+    }
+
+    #[test]
+    fn a_d_ta_that_has_run_before_is_not_initialised_again() {
+        let machine = TestMachine::with_dta_files("");
+        machine.assert_refuses("--softhsm can no longer", || init(&machine, ""));
+
+        machine.write("var/lib/dta-anchor/east/dta-one.checkpoint", "");
+        machine.assert_refuses("has run before", || init(&machine, ""));
+
+        std::fs::remove_dir_all(machine.path("etc")).unwrap();
+        machine.assert_refuses("has left files here", || init(&machine, ""));
+    }
+
+    #[test]
+    fn the_files_of_another_ceremony_are_not_moved_aside() {
+        for file in [
+            "out/east-alice.share",
+            "out/manifest.json",
+            "var/lib/dta/east/audit/journal",
+        ] {
+            let machine = TestMachine::with_dta_files("");
+            machine.write(file, "");
+            machine.assert_refuses("check who created it", || init(&machine, ""));
+        }
+    }
+
+    #[test]
+    fn an_initialised_d_ta_keeps_its_host_name_and_its_holders() {
+        let machine = TestMachine::with_dta_files("");
+        machine.write("var/lib/dta/east/state.db", "");
+        machine.assert_refuses("this D-TA is set up for", || {
+            init(&machine, "--public-authority localhost")
+        });
+        machine.assert_refuses("only a reshare changes the holders", || {
+            init(&machine, "--m 1")
+        });
+    }
+
+    #[test]
+    fn a_ceremony_waits_for_another_and_checks_for_foreign_files_again() {
+        let machine = TestMachine::with_dta_files("");
+        let instance = machine.instance("east");
+        let args = machine.args("east --out ~/out");
+        let init = GuidedInit::new(&instance, &args).unwrap();
+        let share = machine.write("out/east-alice.share", "");
+        machine.assert_refuses("check who created it", || init.run_ceremony(&[]));
+
+        std::fs::remove_file(share).unwrap();
+        let lock = File::create(instance.etc(INIT_MARKER)).unwrap();
+        lock.lock().unwrap();
+        machine.assert_refuses("under way in another process", || init.run_ceremony(&[]));
+    }
+
+    #[test]
+    fn a_d_ta_does_not_start_before_its_records_are_verified() {
+        let machine = TestMachine::with_dta_files("");
+        machine.write("var/lib/dta/east/state.db", "");
+        machine.write(machine.instance("east").etc(INIT_MARKER), "");
+        machine.assert_refuses("records are not verified yet", || {
+            initialise(machine.args("east --out ~/out"))
+        });
+    }
+}

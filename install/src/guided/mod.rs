@@ -111,3 +111,30 @@ impl<'a> ArmourOutput<'a> {
         )?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestMachine;
+
+    #[test]
+    fn an_output_replaces_only_an_earlier_output_with_nothing_else_in_it() {
+        let machine = TestMachine::new();
+        let kind = ArmourKind::LoginRequest;
+        let earlier = kind.write(b"{}");
+        let file = machine.write("out", &earlier);
+        let output = ArmourOutput::new(Some(&file), kind).unwrap();
+
+        for text in [
+            "a key".to_owned(),
+            format!("a note\n{earlier}"),
+            ArmourKind::LoginAnswer.write(b"{}"),
+        ] {
+            machine.write(&file, text);
+            machine.assert_refuses("is not an earlier output", || {
+                ArmourOutput::new(Some(&file), kind)
+            });
+            machine.assert_refuses("is not an earlier output", || output.write(&earlier));
+        }
+    }
+}

@@ -324,3 +324,79 @@ fn load_or_generate_key(instance: &Instance) -> Result<SigningKey> {
     client::config::read_signing_key(&instance.etc("customer.key"))
         .map_err(failure::from_config_error)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestMachine, signing_key};
+
+    fn run(machine: &TestMachine, line: &str) -> Result {
+        request(&machine.args(line))
+    }
+
+    #[test]
+    fn a_repeated_request_keeps_its_key_and_cannot_ask_for_something_else() {
+        let machine = TestMachine::new();
+        run(&machine, "https://login.example --out ~/first").unwrap();
+        run(&machine, "--out ~/second").unwrap();
+        assert_eq!(machine.read("first"), machine.read("second"));
+
+        for line in [
+            "https://other.example",
+            "--customer other",
+            "--permit-days 2",
+        ] {
+            machine.assert_refuses("has already created a different request", || {
+                run(&machine, line)
+            });
+        }
+    }
+
+    #[test]
+    fn no_key_is_generated_among_the_files_of_a_d_ta_or_of_an_earlier_service() {
+        for (file, refusal) in [
+            (
+                "etc/dta/login/authority.toml",
+                "a D-TA on this machine is called login",
+            ),
+            ("var/lib/dta-login/login/login.db", "has left files here"),
+        ] {
+            let machine = TestMachine::new();
+            machine.write(file, "");
+            machine.assert_refuses(refusal, || run(&machine, "https://login.example"));
+        }
+    }
+
+    #[test]
+    fn no_key_is_requested_for_a_customer_whose_server_share_is_public() {
+        let flag = format!("--customer shop{}", mpin::pass::CUSTOMER_SUFFIX);
+        for (machine, line) in [
+            (TestMachine::new(), format!("https://login.example {flag}")),
+            (
+                TestMachine::with_login_files(),
+                format!("--new-keys {flag}"),
+            ),
+        ] {
+            machine.assert_refuses("is reserved for machine credentials", || {
+                run(&machine, &line)
+            });
+        }
+    }
+
+    #[test]
+    fn a_pending_key_is_kept_and_an_unfinished_rotation_is_not_overtaken() {
+        let machine = TestMachine::with_login_files();
+        run(&machine, "--new-keys --out ~/first").unwrap();
+        run(&machine, "--new-keys --out ~/second").unwrap();
+        assert_eq!(machine.read("first"), machine.read("second"));
+
+        let login = machine.instance("login");
+        let key = signing_key();
+        KeyChangeRecord::create(&login, 2, machine.request(&key), &key).unwrap();
+        machine.write(login.etc("customer.key"), key.to_pem().unwrap());
+        machine.write(login.etc(OLD_KEYS_FILE), "");
+        machine.assert_refuses("the last key rotation is not finished", || {
+            run(&machine, "--new-keys")
+        });
+    }
+}

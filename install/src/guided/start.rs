@@ -509,3 +509,76 @@ fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome
     ));
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::login_selector::REQUEST_FILE;
+    use crate::testing::{TestMachine, signing_key};
+
+    /// Writes a request of the login service, the answers `1` and `2` of two D-TAs, and an answer to another request.
+    fn write_answers(machine: &TestMachine) {
+        let request = machine.request(&signing_key());
+        machine.write(
+            machine.instance("login").etc(REQUEST_FILE),
+            request.to_armour(),
+        );
+        machine.write_answer("1", &request, machine.pins(1, "shop", 1));
+        machine.write_answer("2", &request, machine.pins(2, "shop", 2));
+        machine.write_answer(
+            "foreign",
+            &machine.request(&signing_key()),
+            machine.pins(3, "shop", 3),
+        );
+    }
+
+    #[test]
+    fn a_service_starts_only_with_answers_to_its_request_from_several_d_tas() {
+        let machine = TestMachine::new();
+        write_answers(&machine);
+        for (line, refusal) in [
+            ("~/1", "its operators could impersonate every user"),
+            ("~/1 ~/1", "is a second answer from the D-TA"),
+            ("~/1 ~/foreign", "is the answer to a different request"),
+            ("~/1 ~/2 --threshold 1", "--threshold must be at least 2"),
+            // All checks pass.
+            ("~/1 ~/2", "pass --admin"),
+        ] {
+            machine.assert_refuses(refusal, || start(&mut machine.args(line)));
+        }
+
+        machine.write("var/lib/dta-login/login/login.db", "");
+        machine.assert_refuses("has left files here", || {
+            start(&mut machine.args("~/1 ~/2"))
+        });
+    }
+
+    #[test]
+    fn a_repeated_start_changes_no_pinned_d_ta() {
+        let machine = TestMachine::with_login_files();
+        write_answers(&machine);
+        // A console at the service's own address ends a run that has passed the pins.
+        let run = |answers: &str| {
+            start(&mut machine.args(&format!("{answers} --console https://{}", machine.address)))
+        };
+        machine.assert_refuses("the console must not share", || run("~/1 --single-dta"));
+        machine.assert_refuses("was set up without that D-TA dta-2", || run("~/1 ~/2"));
+
+        machine.edit("etc/dta/login/customer.toml", &machine.address, "localhost");
+        machine.assert_refuses("with a different answer from the D-TA dta-1", || {
+            run("~/1 --single-dta")
+        });
+    }
+
+    #[test]
+    fn a_repeated_start_keeps_the_recovery_key() {
+        let machine = TestMachine::new();
+        let login = machine.instance("login");
+        machine.write(login.config_file("verifier"), "");
+        ensure_recovery_key(&login, &machine.args("answer --recovery-key ~/first")).unwrap();
+
+        machine.assert_refuses("already has a different recovery key", || {
+            ensure_recovery_key(&login, &machine.args("answer --recovery-key ~/second"))
+        });
+    }
+}

@@ -298,19 +298,4 @@ fn exists(path: &Path) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_record_has_only_plain_absolute_paths() {
-        let record = |path: &str| format!(r#"{{"v":1,"moved":["{path}"],"remains":[]}}"#);
-        let good = record("/etc/dta/east");
-        assert!(RemovalRecord::parse(good.as_bytes()).is_some());
-
-        let bad_paths = ["", "/", "etc/dta/east", "/etc/../home"].map(record);
-        let bad_texts = [good.replace(":1", ":2"), good[..20].to_owned()];
-        for text in bad_paths.iter().chain(&bad_texts) {
-            assert!(RemovalRecord::parse(text.as_bytes()).is_none(), "{text}");
-        }
-    }
-}
+mod tests;

@@ -140,3 +140,37 @@ fn is_listening(path: &Path) -> bool {
         .is_ok_and(|it| it.file_type().is_socket());
     is_socket && UnixStream::connect(path).is_ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestMachine, assert_refused};
+
+    #[test]
+    fn a_process_that_has_the_configuration_or_an_open_file_is_found() {
+        let machine = TestMachine::new();
+        let config = machine.write("east/proxy.toml", "");
+        let pid = std::process::id() + 1;
+        let process = machine.path(format!("proc/{pid}"));
+        let check = || ensure_none_in(&machine.path("proc"), &[machine.path("east")]);
+        let refusal = format!("process {pid} uses {}", config.display());
+
+        for flag in ["--config\0", "--config="] {
+            machine.write(
+                process.join("cmdline"),
+                format!("dta\0proxy\0{flag}{}\0", config.display()),
+            );
+            assert_refused(check(), &refusal);
+        }
+
+        machine.write(
+            process.join("cmdline"),
+            "dta\0proxy\0--config\0/west/proxy.toml\0",
+        );
+        check().unwrap();
+
+        fs::create_dir(process.join("fd")).unwrap();
+        std::os::unix::fs::symlink(&config, process.join("fd/3")).unwrap();
+        assert_refused(check(), &refusal);
+    }
+}

@@ -77,7 +77,7 @@ fn working_directory(instance: &Instance) -> Option<PathBuf> {
 }
 
 /// `root` has the instances that stay, and that may share a file with `owner`.
-fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathBuf> {
+pub(super) fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathBuf> {
     let origin = log_origin(owner);
     let mut found = registration_files(owner, origin.as_deref(), directory);
     found.extend(recovery_keys(owner, root, directory));

@@ -529,3 +529,6 @@ fn private_temp_dir(parent: &Path) -> Result<TempDir> {
         .tempdir_in(parent)
         .map_err(failed)
 }
+
+#[cfg(test)]
+mod tests;

@@ -241,3 +241,6 @@ pub(crate) fn create_software_token(instance: &Instance) -> Result {
     )
     .map_err(base::Error::from)
 }
+
+#[cfg(test)]
+mod tests;

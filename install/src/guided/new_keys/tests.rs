@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::testing::{TestMachine, assert_refused, signing_key};
 
 /// The configuration of a machine with the keys of this number, after `change` has replaced its first text by its second.
 fn config(number: u32, change: [&str; 2]) -> Config {
@@ -56,8 +57,8 @@ fn a_machine_takes_keys_only_from_a_finished_change_of_its_own_service() {
     assert!(found.contains("shares its database"), "{found}");
 }
 
-/// Why a healthy verifier whose status has these `changes` may not change its keys.
-fn refusal_to_change(changes: &Value, is_stolen: bool) -> Option<String> {
+/// The status of a healthy verifier, with these `changes`.
+fn status(changes: &Value) -> VerifierStatus {
     let mut status = json!({
         "issuing": true,
         "dtas": {},
@@ -69,8 +70,12 @@ fn refusal_to_change(changes: &Value, is_stolen: bool) -> Option<String> {
         status.as_object_mut().unwrap().extend(members);
     }
 
-    let status = serde_json::from_value(status).unwrap();
-    let checked = ensure_ready_for_key_change(&status, is_stolen);
+    serde_json::from_value(status).unwrap()
+}
+
+/// Why a verifier with this [`status`] may not change its keys.
+fn refusal_to_change(changes: &Value, is_stolen: bool) -> Option<String> {
+    let checked = ensure_ready_for_key_change(&status(changes), is_stolen);
     checked.err().map(|error| error.to_string())
 }
 
@@ -96,4 +101,196 @@ fn only_a_theft_cuts_the_migration_of_devices_short() {
     let found = refusal_to_change(&migrating, false).unwrap_or_default();
     assert!(found.contains("2 devices have not migrated"), "{found}");
     assert_eq!(refusal_to_change(&migrating, true), None);
+}
+
+#[test]
+fn verifiers_that_differ_change_no_keys() {
+    let verifiers =
+        ["1", "2"].map(|it| json!({ "name": "", "release": it, "settings": "", "seen_at": 0 }));
+    let cluster =
+        json!({ "fsync": true, "synchronous": true, "standbys": 0, "verifiers": verifiers });
+    let found = refusal_to_change(&json!({ "cluster": cluster }), true).unwrap_or_default();
+    assert!(found.contains("the verifiers differ"), "{found}");
+}
+
+#[test]
+fn older_keys_from_another_machine_are_refused_before_the_question() {
+    let machine = TestMachine::with_login_files();
+    let login = machine.instance("login");
+    machine.assert_refuses("does not belong to a login service that shares", || {
+        take_from(&login, &login.config_dir(), false)
+    });
+}
+
+/// Requests new keys for the machine's login service.
+fn request_keys(machine: &TestMachine) -> KeyChangeRecord {
+    let key = signing_key();
+    machine.write("etc/dta/login/request.txt", "");
+    KeyChangeRecord::create(&machine.instance("login"), 2, machine.request(&key), &key).unwrap()
+}
+
+fn agreement(to_suspend: Vec<UnsuspendedCustomer>) -> ConfirmedKeyChange {
+    ConfirmedKeyChange {
+        command: base::sha256(b""),
+        threshold: None,
+        to_suspend,
+        stolen_since: None,
+        is_finished: false,
+    }
+}
+
+/// An alarm about one request that was signed with `keyid`.
+fn alarm(keyid: &str, at: Seconds) -> Value {
+    let request =
+        json!({ "number": 1, "dta": "east", "index": 1, "at": at, "what": "", "keyid": keyid });
+    json!({ "found": 1, "unknown": [request], "unchecked": {}, "accounts": [] })
+}
+
+#[test]
+fn a_pending_key_is_not_used_after_a_later_alarm_or_if_it_was_replaced() {
+    let machine = TestMachine::new();
+    let login = machine.instance("login");
+    let record = request_keys(&machine);
+    let key_after = |at| {
+        usable_key(
+            &login,
+            &record,
+            &status(&json!({ "logs": alarm("old", at) })),
+        )
+    };
+
+    key_after(record.made).unwrap();
+    assert_refused(
+        key_after(record.made + 1),
+        "may have the new signing key too",
+    );
+
+    machine.write(login.etc(PENDING_KEY_FILE), signing_key().to_pem().unwrap());
+    assert_refused(key_after(record.made), "no longer has the signing key");
+}
+
+#[test]
+fn only_an_alarm_about_old_keys_that_no_d_ta_serves_is_acknowledged() {
+    let mut findings: DtaLogFindings = serde_json::from_value(alarm("old", 0)).unwrap();
+    let agreed = agreement(vec![UnsuspendedCustomer {
+        dta: "east".to_owned(),
+        customer: "shop".to_owned(),
+        was_served: true,
+    }]);
+
+    assert!(may_acknowledge(&findings, "new", true, &agreed).unwrap());
+    assert_refused(
+        may_acknowledge(&findings, "old", true, &agreed),
+        "does not resolve",
+    );
+    assert_refused(
+        may_acknowledge(&findings, "new", false, &agreed),
+        "does not resolve",
+    );
+
+    findings.unsuspended.insert("shop at east".to_owned());
+    assert!(!may_acknowledge(&findings, "new", true, &agreed).unwrap());
+}
+
+/// The answers of these D-TAs to one request.
+fn answers_with(
+    machine: &TestMachine,
+    pins: impl IntoIterator<Item = String>,
+) -> Vec<ReceivedAnswer> {
+    let request = machine.request(&signing_key());
+    let mut files = Vec::new();
+    for pins in pins {
+        files.push(machine.write_answer(&format!("{}.answer", files.len()), &request, pins));
+    }
+    answers::read_for(&request, "", &files).unwrap()
+}
+
+#[test]
+fn an_answer_with_an_old_customer_or_an_old_master_key_is_refused() {
+    let machine = TestMachine::new();
+    let pinned = client::Config::parse(&machine.pins(1, "shop-2", 2), &machine.root).unwrap();
+    let earlier = machine.write("old.toml", machine.pins(1, "shop", 1));
+    let config = config(2, ["old.toml", earlier.to_str().unwrap()]);
+    let check = |customer, master| {
+        ensure_new_customers(
+            &config,
+            &pinned,
+            &answers_with(&machine, [machine.pins(1, customer, master)]),
+        )
+    };
+
+    check("shop-3", 3).unwrap();
+    for (customer, master) in [("shop-2", 3), ("shop-3", 2), ("shop", 3), ("shop-3", 1)] {
+        assert_refused(
+            check(customer, master),
+            "refers to the old customer account",
+        );
+    }
+}
+
+#[test]
+fn new_keys_need_as_many_d_tas_as_the_old_ones_and_drop_none_silently() {
+    let machine = TestMachine::new();
+    let old = machine.pins(1, "shop", 1) + &machine.pins(2, "shop", 2);
+    let pinned = client::Config::parse(&old, &machine.root).unwrap();
+    let check = |dtas: &[u8], flags| {
+        let pins = dtas
+            .iter()
+            .map(|dta| machine.pins(*dta, "shop-2", dta + 10));
+        validate_membership(&pinned, &answers_with(&machine, pins), &machine.args(flags))
+    };
+
+    assert_eq!(check(&[1, 3], "--remove dta-2").unwrap(), None);
+    for (dtas, flags, refusal) in [
+        (&[1, 3][..], "", "the answer file from dta-2 is missing"),
+        (&[1], "--remove dta-2", "but only 1 would be left"),
+        (&[1, 2], "--remove dta-2", "was also given"),
+        (
+            &[1, 2],
+            "--remove dta-3",
+            "is not a D-TA of this login service",
+        ),
+        (&[1, 2], "--threshold 1", "--threshold must be at least 2"),
+    ] {
+        assert_refused(check(dtas, flags), refusal);
+    }
+}
+
+#[test]
+fn the_recovery_key_in_use_cannot_be_the_new_one_after_a_theft() {
+    let machine = TestMachine::new();
+    let login = machine.instance("login");
+    let record = request_keys(&machine);
+    recovery_key::configure(&login, &machine.path("old.key")).unwrap();
+    let new_key =
+        |flags, is_stolen| new_recovery_key(&login, &record, &machine.args(flags), is_stolen);
+
+    machine.assert_refuses("is an old recovery key", || {
+        new_key("--recovery-key ~/old.key", true)
+    });
+    assert_eq!(
+        new_key("", true).unwrap(),
+        Some("login-2.recovery-key".into())
+    );
+    assert_eq!(new_key("", false).unwrap(), None);
+}
+
+#[test]
+fn an_unfinished_rotation_takes_neither_another_change_nor_the_flag_for_a_theft() {
+    let machine = TestMachine::with_login_files();
+    let login = machine.instance("login");
+    let mut record = request_keys(&machine);
+    record.agreed = Some(agreement(Vec::new()));
+    record.save(&login).unwrap();
+    machine.write(
+        login.etc("customer.key"),
+        machine.read(login.etc(PENDING_KEY_FILE)),
+    );
+
+    machine.assert_refuses("the last key rotation is not finished", || {
+        find_key_change(&login, &machine.args("--threshold 2"))
+    });
+    machine.assert_refuses("--stolen can no longer be applied", || {
+        change(&login, record, &machine.args("--stolen"))
+    });
 }

@@ -1,0 +1,158 @@
+use super::testing::add_login_set;
+use super::*;
+use crate::testing::{TestDta, TestMachine};
+
+/// What an unencrypted backup of the D-TA `east` would hold.
+fn captured_text(machine: &TestMachine) -> String {
+    let captured = ConfigBackup::capture(&machine.instance("east"), InstanceKind::Dta);
+    String::from_utf8(captured.unwrap().to_json().to_vec()).unwrap()
+}
+
+#[test]
+fn a_d_tas_backup_has_no_secret_even_if_the_operator_lists_it() {
+    let machine = TestMachine::with_dta_files("");
+    let files = [
+        ("notes", "a plain note"),
+        ("pin", "the user's PIN"),
+        ("so-pin", "the officer's PIN"),
+        ("outbound.password", "the proxy's password"),
+        ("vendor.pem", "BEGIN PRIVATE KEY"),
+        ("kept.txt", "AGE-SECRET-KEY-1"),
+        ("tls.key", "a key that the configuration names"),
+    ];
+    for (name, text) in files {
+        machine.write(format!("etc/dta/east/{name}"), text);
+    }
+    machine.write(
+        "etc/dta/east/backup-files",
+        files.map(|(name, _)| name).join("\n"),
+    );
+
+    let captured = captured_text(&machine);
+    let held = Vec::from_iter(files.iter().filter(|(_, text)| captured.contains(text)));
+    assert_eq!(held, [&files[0]]);
+}
+
+#[test]
+fn a_d_tas_backup_has_no_unknown_or_private_file_and_none_from_outside_its_directory() {
+    let machine = TestMachine::with_dta_files("");
+    machine.write("etc/dta/east/backup-files", "../west/notes");
+    for path in [
+        "etc/dta/east/notes",
+        "etc/dta/east/hsm.env",
+        "etc/dta/west/notes",
+        "etc/systemd/system/dta-hsm@east.service.d/vendor.conf",
+    ] {
+        machine.write(path, "PASSWORD=swordfish");
+        assert!(!captured_text(&machine).contains("swordfish"), "{path}");
+    }
+}
+
+#[test]
+fn a_backup_fails_without_a_file_that_a_restore_needs() {
+    let machine = TestMachine::with_dta_files("");
+    machine.edit(
+        "etc/dta/east/hsm.toml",
+        "socket =",
+        "# PRIVATE KEY\nsocket =",
+    );
+    machine.assert_refuses("hsm.toml, which a restore needs", || {
+        ConfigBackup::capture(&machine.instance("east"), InstanceKind::Dta)
+    });
+}
+
+#[test]
+fn a_backup_follows_no_link_that_the_verifier_could_have_made() {
+    let machine = TestMachine::new();
+    let checkpoint = machine.write("state/seen/east", "a checkpoint");
+    let secret = machine.write("only-for-root", "swordfish");
+    std::os::unix::fs::symlink(secret, checkpoint.with_file_name("west")).unwrap();
+
+    let mut captured = ConfigBackup::without_files("login".to_owned(), 0, Hex([0; 32]));
+    captured
+        .add_dta_checkpoints(&machine.path("state"))
+        .unwrap();
+    let paths = Vec::from_iter(captured.seen.iter().map(|it| it.path.to_str().unwrap()));
+    assert_eq!(paths, ["seen", "seen/east"]);
+}
+
+#[test]
+fn the_copy_of_another_log_is_kept_and_not_overwritten() {
+    let [earlier, dta] = [TestDta::new(), TestDta::new()];
+    earlier.back_up();
+    fs::rename(earlier.folder(), dta.folder()).unwrap();
+    let checkpoint = dta.machine.read(dta.folder().join("log/checkpoint"));
+
+    dta.back_up();
+    dta.log_change(0);
+    dta.back_up();
+
+    let kept = entries(&dta.folder().join(OLD_LOGS_DIR));
+    let kept = kept
+        .iter()
+        .map(|old| dta.machine.read(old.join("log/checkpoint")));
+    assert_eq!(Vec::from_iter(kept), [checkpoint]);
+}
+
+#[test]
+fn a_failed_backup_removes_no_earlier_one() {
+    let machine = TestMachine::with_dta_files("");
+    let east = machine.instance("east");
+    let folder = east.backup_folder(InstanceKind::Dta);
+    // So many backups of one day are due to be thinned.
+    for _ in 0..110 {
+        machine.write(BackupSet::next(&folder, InstanceKind::Dta).state_file(), "");
+    }
+
+    machine.assert_refuses("operator.sock", || create(&east, InstanceKind::Dta));
+}
+
+#[test]
+fn the_copier_gets_no_access_through_a_link_in_the_folder() {
+    let machine = TestMachine::new();
+    let backup = machine.write("folder/backup", "");
+    let secret = machine.write("secret", "");
+    std::os::unix::fs::symlink(&secret, machine.path("folder/link")).unwrap();
+
+    grant_group_read(&machine.path("folder"), backup.metadata().unwrap().gid());
+    let modes = [backup, secret].map(|file| file.metadata().unwrap().mode() & 0o777);
+    assert_eq!(modes, [0o640, 0o600]);
+}
+
+#[test]
+fn a_new_recovery_key_outdates_the_backup_and_its_off_site_copy() {
+    let machine = TestMachine::with_login_files();
+    let login = machine.instance("login");
+    recovery_key::configure(&login, &machine.path("first.key")).unwrap();
+    add_login_set(&login);
+    run_copied(&machine.args("--instance login")).unwrap();
+    let freshness = || {
+        (
+            is_current(&login, InstanceKind::Login),
+            are_keys_off_site(&login),
+        )
+    };
+    assert_eq!(freshness(), (true, Some(true)));
+
+    recovery_key::configure(&login, &machine.path("second.key")).unwrap();
+    assert_eq!(freshness(), (false, Some(false)));
+}
+
+#[test]
+fn a_copy_is_recorded_only_for_a_file_that_names_a_backup() {
+    let machine = TestMachine::with_dta_files("");
+    machine.write("not-a-stamp", "{}");
+    machine.assert_refuses("does not name a backup", || {
+        run_copied(&machine.args("--began-with ~/not-a-stamp"))
+    });
+}
+
+#[test]
+fn no_item_is_recorded_as_kept_beside_one_that_is_not_on_the_list() {
+    let dta = TestDta::new();
+    dta.back_up();
+    dta.machine
+        .assert_refuses("\"pim\" is not on the list", || {
+            run_copied(&dta.machine.args("--kept pin --kept pim"))
+        });
+}

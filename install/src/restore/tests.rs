@@ -1,0 +1,380 @@
+//! Most of these tests run the whole command without `--yes`, so a restore that no check refuses ends at its question.
+
+use state::testing::TestKeyMaterial;
+
+use super::*;
+use crate::backup::recovery_key;
+use crate::backup::testing::add_login_set;
+use crate::testing::{ASKS_FOR_CONSENT, TestDta, TestMachine};
+
+/// Asserts how `dta restore PATH FLAGS` ends on this machine, and that it changes nothing.
+#[track_caller]
+fn assert_ends(machine: &TestMachine, path: &Path, flags: &str, reason: &str) {
+    let args = machine.args(&format!("{} {flags}", path.display()));
+    machine.assert_refuses(reason, || restore(&args));
+}
+
+/// The same for a D-TA's own machine and folder.
+#[track_caller]
+fn assert_ends_in_place(dta: &TestDta, flags: &str, reason: &str) {
+    assert_ends(&dta.machine, &dta.folder(), flags, reason);
+}
+
+fn backed_up_dta() -> TestDta {
+    let dta = TestDta::new();
+    dta.back_up();
+    dta
+}
+
+/// Copies a directory with all that it holds.
+fn copy_tree(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for source in entries(from) {
+        let copy = to.join(source.file_name().unwrap());
+        if source.is_dir() {
+            copy_tree(&source, &copy);
+        } else {
+            fs::copy(source, copy).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_usable_state_is_replaced_only_with_the_flag_and_consent() {
+    let dta = backed_up_dta();
+    assert_ends_in_place(&dta, "", "is on this machine already, with its state");
+    assert_ends_in_place(&dta, "--replace", ASKS_FOR_CONSENT);
+}
+
+#[test]
+fn a_recovery_does_not_discard_a_state_from_after_a_reshare() {
+    let mut dta = TestDta::create("", TestKeyMaterial::with_domain());
+    dta.back_up();
+    assert_ends_in_place(&dta, "--new-hsm --without-pins", ASKS_FOR_CONSENT);
+
+    dta.reshare();
+    assert_ends_in_place(
+        &dta,
+        "--new-hsm --without-pins",
+        "the state on this machine is newer",
+    );
+}
+
+#[test]
+fn a_recovery_needs_a_recovery_quorum_and_a_decision_about_pins() {
+    assert_ends_in_place(
+        &backed_up_dta(),
+        "--new-hsm --without-pins",
+        "has no recovery quorum",
+    );
+
+    let dta = TestDta::create("", TestKeyMaterial::with_domain());
+    dta.back_up();
+    assert_ends_in_place(&dta, "--new-hsm", "pass --pins");
+}
+
+#[test]
+fn another_d_ta_is_never_replaced_whether_its_state_or_only_its_anchor_is_left() {
+    let other = backed_up_dta();
+    let refusal = "is not the D-TA in this backup";
+
+    let without_anchor = TestDta::new();
+    fs::remove_dir_all(without_anchor.anchor_dir()).unwrap();
+    assert_ends(
+        &without_anchor.machine,
+        &other.folder(),
+        "--replace",
+        refusal,
+    );
+
+    let without_state = TestDta::new();
+    fs::remove_dir_all(without_state.state_dir()).unwrap();
+    assert_ends(
+        &without_state.machine,
+        &other.folder(),
+        "--replace",
+        refusal,
+    );
+}
+
+#[test]
+fn a_running_authority_is_not_replaced() {
+    for (must_keep_running, remedy) in [
+        (false, "authority is running"),
+        (true, "repair the HSM first"),
+    ] {
+        let dta = backed_up_dta();
+        dta.start_authority(must_keep_running);
+        assert_ends_in_place(&dta, "--replace", remedy);
+    }
+}
+
+#[test]
+fn a_state_that_cannot_be_opened_is_replaced_only_if_it_is_damaged() {
+    let dta = backed_up_dta();
+    let in_use = state::StateDir::open(&dta.state_dir()).unwrap();
+    assert_ends_in_place(&dta, "--replace", "is on this machine already");
+
+    drop(in_use);
+    dta.machine
+        .write(dta.state_dir().join("state.db"), [7; 4_096]);
+    assert_ends_in_place(&dta, "", ASKS_FOR_CONSENT);
+}
+
+#[test]
+fn changes_after_the_backup_are_lost_only_if_the_operator_accepts_that() {
+    let dta = backed_up_dta();
+    dta.log_change(9);
+    assert_ends_in_place(&dta, "--replace", "these later changes would be lost");
+    assert_ends_in_place(&dta, "--replace --accept-older", ASKS_FOR_CONSENT);
+}
+
+#[test]
+fn a_log_that_ends_before_the_anchor_is_not_continued() {
+    let dta = backed_up_dta();
+    copy_tree(&dta.log_dir(), &dta.machine.path("earlier"));
+    dta.log_change(0);
+    assert_ends_in_place(&dta, "--replace --audit ~/earlier", "name the newest copy");
+
+    fs::remove_dir_all(dta.log_dir()).unwrap();
+    fs::rename(dta.machine.path("earlier"), dta.log_dir()).unwrap();
+    assert_ends_in_place(&dta, "--replace", "name the newest copy");
+    assert_ends_in_place(&dta, "--replace --log-is-lost", ASKS_FOR_CONSENT);
+}
+
+#[test]
+fn the_folders_log_is_not_continued_without_an_anchor() {
+    let dta = backed_up_dta();
+    let flags = format!("--audit {}/log", dta.folder().display());
+    assert_ends(
+        &TestMachine::new(),
+        &dta.folder(),
+        &flags,
+        "ends at the time of the backup",
+    );
+}
+
+#[test]
+fn a_practice_restore_leaves_the_live_d_tas_anchor_alone() {
+    let dta = TestDta::create("--anchor-dir ~/disk", TestKeyMaterial::new());
+    dta.back_up();
+    let practice = TestMachine::new();
+    assert_ends(
+        &practice,
+        &dta.folder(),
+        "",
+        "still has its state on this machine",
+    );
+    assert_ends(
+        &practice,
+        &dta.folder(),
+        "--anchor-dir ~/own",
+        ASKS_FOR_CONSENT,
+    );
+
+    dta.start_authority(false);
+    assert_ends(&practice, &dta.folder(), "", "still runs on this machine");
+}
+
+#[test]
+fn a_restore_in_place_cannot_move_the_anchor_or_rename_the_instance() {
+    let dta = backed_up_dta();
+    assert_ends_in_place(
+        &dta,
+        "--replace --anchor-dir ~/new",
+        "--anchor-dir can no longer be applied",
+    );
+    assert_ends_in_place(&dta, "--replace --instance west", "cannot be renamed");
+}
+
+#[test]
+fn an_off_site_backup_is_not_taken_silently_over_a_later_one_with_other_keys() {
+    let mut dta = TestDta::new();
+    let earlier = dta.back_up().state_file();
+    let copy = dta.machine.path("copy");
+    copy_tree(&dta.folder(), &copy);
+    dta.reshare();
+    dta.back_up();
+
+    assert_ends(&dta.machine, &copy, "--replace", "has a later backup");
+    let flags = format!("--replace --backup {}", backup::file_name(&earlier));
+    assert_ends(&dta.machine, &copy, &flags, ASKS_FOR_CONSENT);
+}
+
+#[test]
+fn a_check_refuses_a_backup_from_before_a_reshare() {
+    let mut dta = TestDta::new();
+    let earlier = dta.back_up().state_file();
+    dta.reshare();
+    dta.back_up();
+
+    assert_ends(
+        &dta.machine,
+        &earlier,
+        "--check",
+        "was made before a reshare",
+    );
+    restore(&dta.machine.args("~/var/backups/dta/east --check")).unwrap();
+}
+
+#[test]
+fn a_check_refuses_a_folder_whose_log_or_settings_are_damaged() {
+    let dta = TestDta::new();
+    let configuration = dta.back_up().config_file();
+    dta.machine.write(dta.folder().join("log/journal"), "");
+    assert_ends_in_place(&dta, "--check", "copy of the audit log does not verify");
+
+    dta.machine.edit(configuration, "tls_key =", "tls_key");
+    assert_ends_in_place(&dta, "--check", "proxy.toml is damaged");
+    assert_ends(
+        &TestMachine::new(),
+        &dta.folder(),
+        "",
+        "proxy.toml is damaged",
+    );
+}
+
+#[test]
+fn an_incomplete_or_changed_newest_backup_is_refused_and_not_skipped() {
+    let dta = TestDta::new();
+    let earlier = dta.back_up();
+    dta.log_change(0);
+    let newest = dta.back_up();
+
+    fs::copy(earlier.state_file(), newest.state_file()).unwrap();
+    assert_ends_in_place(&dta, "--replace", "is truncated or modified");
+
+    fs::remove_file(newest.config_file()).unwrap();
+    assert_ends_in_place(&dta, "--replace", ".config is missing");
+
+    // Now only the stamp names the newest backup.
+    fs::remove_file(newest.state_file()).unwrap();
+    assert_ends_in_place(&dta, "--replace", ".backup is missing");
+}
+
+#[test]
+fn a_chosen_backup_must_be_in_the_folder() {
+    let dta = TestDta::new();
+    let name = backup::file_name(&dta.back_up().state_file());
+    assert_ends_in_place(
+        &dta,
+        &format!("--replace --backup ~/{name}"),
+        "is not a backup in",
+    );
+}
+
+#[test]
+fn neither_an_authoritys_database_nor_a_recovery_key_is_taken_for_a_backup() {
+    let dta = TestDta::new();
+    assert_ends(
+        &dta.machine,
+        &dta.state_dir().join("state.db"),
+        "",
+        "is not a backup of a D-TA",
+    );
+    assert_ends(
+        &dta.machine,
+        Path::new("AGE-SECRET-KEY-1Q"),
+        "",
+        "the recovery key itself",
+    );
+}
+
+#[test]
+fn a_restore_waits_for_an_unfinished_removal_and_for_another_restore() {
+    let dta = backed_up_dta();
+    let marker = dta
+        .machine
+        .write(dta.instance.etc(RESTORE_MARKER), "earlier");
+    let lock = File::open(marker).unwrap();
+    lock.lock().unwrap();
+    assert_ends_in_place(
+        &dta,
+        "--replace",
+        "another restore of this instance is running",
+    );
+
+    dta.machine
+        .write("var/lib/dta-removed/east.unfinished/removal.json", "");
+    assert_ends_in_place(&dta, "--replace", "the removal of east is not finished");
+}
+
+/// A login service with one backup, and the flag for its recovery key.
+fn backed_up_login() -> (TestMachine, PathBuf, String) {
+    let machine = TestMachine::with_login_files();
+    let login = machine.instance("login");
+    let key = machine.path("login.recovery-key");
+    recovery_key::configure(&login, &key).unwrap();
+    add_login_set(&login);
+
+    let folder = login.backup_folder(InstanceKind::Login);
+    (machine, folder, format!("--recovery-key {}", key.display()))
+}
+
+#[test]
+fn a_login_service_with_a_database_or_only_its_anchor_is_not_replaced() {
+    let (machine, folder, key) = backed_up_login();
+    for name in ["login.db", "login.anchor"] {
+        let file = machine.write(format!("var/lib/dta-login/login/{name}"), "5");
+        assert_ends(&machine, &folder, &key, "is on this machine already");
+        fs::remove_file(file).unwrap();
+    }
+}
+
+#[test]
+fn a_login_service_is_not_restored_over_the_key_of_a_new_one() {
+    let (_old, folder, key) = backed_up_login();
+    let new = TestMachine::new();
+    new.write("etc/dta/login/customer.key", "a new key");
+    assert_ends(
+        &new,
+        &folder,
+        &key,
+        "customer.key does not belong to this login service",
+    );
+}
+
+#[test]
+fn a_restore_that_has_written_its_state_resumes_only_with_the_same_backup() {
+    let (_old, folder, key) = backed_up_login();
+    let new = TestMachine::new();
+    new.write("etc/dta/login/restoring", "nightly-earlier.db");
+    new.write("var/lib/dta-login/login/login.db", "");
+    assert_ends(
+        &new,
+        &folder,
+        &key,
+        "a restore from nightly-earlier.db is under way",
+    );
+}
+
+#[test]
+fn a_folder_without_secrets_replaces_the_database_only_after_a_question() {
+    let machine = TestMachine::with_login_files();
+    machine.write("copy/nightly-2027-03-02T091407.db", "");
+    let copy = machine.path("copy");
+    assert_ends(&machine, &copy, "", ASKS_FOR_CONSENT);
+    assert_ends(&machine, &copy, "--self-signed", "is only a database");
+    assert_ends(&TestMachine::new(), &copy, "", "no login service is set up");
+}
+
+#[test]
+fn a_backups_file_never_replaces_one_that_the_machine_has() {
+    let dta = backed_up_dta();
+    let source = BackupSource::locate(&dta.folder(), None).unwrap();
+    let configuration = source.read_configuration(None).unwrap().unwrap();
+
+    let new = TestMachine::new();
+    let own = new.write("etc/dta/east/hsm.toml", "# the operator's own");
+    let rewrites = configuration.rewrites_for_root(&new.root);
+    config_files::write(
+        &new.instance("east"),
+        InstanceKind::Dta,
+        &configuration.files,
+        &new.root,
+        &rewrites,
+    )
+    .unwrap();
+    assert_eq!(new.read(own), "# the operator's own");
+    assert!(new.instance("east").has_role("authority"));
+}
