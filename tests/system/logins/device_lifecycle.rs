@@ -14,6 +14,7 @@ use crate::common::pty::{Pty, PtyOptions};
 
 mod smoke {
     use super::*;
+    use crate::logins::oidc::{OidcFixture, REDIRECT};
 
     #[test]
     fn a_device_enrols_by_invitation_logs_in_and_is_locked_by_the_third_wrong_pin() {
@@ -53,6 +54,15 @@ mod smoke {
             .enrol("next", &instance.run("user invite ALICE --qr").ok())
             .ok();
         instance.log_in("next", "pin").ok();
+
+        let mut oidc = OidcFixture::with_app(instance);
+        let page = oidc.ask("+profile&nonce=once");
+        let code = oidc.type_pin("next", &page);
+        let tokens = oidc.redeem(&code, REDIRECT);
+        let claims = oidc.claims(&tokens, "app");
+        assert_eq!(claims["preferred_username"], "alice");
+        assert_eq!(claims["nonce"], "once");
+        assert_eq!(oidc.redeem(&code, REDIRECT)["error"], "invalid_grant");
     }
 }
 

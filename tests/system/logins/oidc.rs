@@ -12,15 +12,15 @@ use crate::common::http::HttpResponse;
 use crate::common::login_instance::{ETC, LoginInstance, PIN};
 use crate::common::portal_client::TestPortalClient;
 
-const REDIRECT: &str = "redirect_uri=https://app.example/cb";
+pub(super) const REDIRECT: &str = "redirect_uri=https://app.example/cb";
 const AUTHORIZE_QUERY: &str = "client_id=app&response_type=code&scope=openid";
 /// RFC 7636, appendix B.
 const CHALLENGE: &str =
     "code_challenge=E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM&code_challenge_method=S256";
 const VERIFIER: &str = "code_verifier=dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
 
-/// Alice is signed in, and the verifier's clock stands still.
-struct OidcFixture {
+/// A login service with a browser and an application's server.
+pub(super) struct OidcFixture {
     instance: LoginInstance,
     browser: TestPortalClient,
     server: TestPortalClient,
@@ -37,28 +37,33 @@ fn parameters(address: &str) -> Parameters {
 }
 
 impl OidcFixture {
+    /// Alice is signed in, and the verifier's clock stands still.
     fn new() -> Self {
         let mut instance = LoginInstance::prepare("https");
         instance.clock = Some(FakeClock::new(
             &instance.path("clock"),
             MonotonicMode::Stays,
         ));
-        let instance = instance.running();
-        let secret = instance.add_app(
-            "app --redirect https://app.example/cb --logout-redirect https://app.example/bye",
-        );
+        let mut fixture = Self::with_app(instance.running());
+        let instance = &fixture.instance;
         instance.add_app("spa --public --es256 --scope profile --redirect https://app.example/cb");
         instance.add_enrolled_user("alice");
         instance.add_enrolled_user("bob");
-        let mut fixture = Self {
-            browser: TestPortalClient::new(&instance),
-            server: TestPortalClient::new(&instance),
-            instance,
-            secret,
-        };
         fixture.wait(0);
         fixture.browser.sign_in("alice");
         fixture
+    }
+
+    /// Registers the application `app`. Nobody is signed in.
+    pub(super) fn with_app(instance: LoginInstance) -> Self {
+        Self {
+            secret: instance.add_app(
+                "app --redirect https://app.example/cb --logout-redirect https://app.example/bye",
+            ),
+            browser: TestPortalClient::new(&instance),
+            server: TestPortalClient::new(&instance),
+            instance,
+        }
     }
 
     fn wait(&self, seconds: u64) {
@@ -75,11 +80,11 @@ impl OidcFixture {
         )
     }
 
-    fn ask(&mut self, more: &str) -> Parameters {
+    pub(super) fn ask(&mut self, more: &str) -> Parameters {
         self.authorize(&format!("{AUTHORIZE_QUERY}{more}"))
     }
 
-    fn type_pin(&mut self, name: &str, page: &Parameters) -> Parameters {
+    pub(super) fn type_pin(&mut self, name: &str, page: &Parameters) -> Parameters {
         let accepted = self.browser.prove(
             name,
             &json!({ "to": "sign-in", "request": page["request"] }),
@@ -100,7 +105,7 @@ impl OidcFixture {
         )
     }
 
-    fn redeem(&mut self, back: &Parameters, more: &str) -> Value {
+    pub(super) fn redeem(&mut self, back: &Parameters, more: &str) -> Value {
         let basic = format!(
             "authorization: Basic {}",
             BASE64_STANDARD.encode(format!("%61pp:{}", self.secret))
@@ -113,7 +118,7 @@ impl OidcFixture {
         self.redeem(&back, REDIRECT)
     }
 
-    fn claims(&mut self, tokens: &Value, audience: &str) -> Value {
+    pub(super) fn claims(&mut self, tokens: &Value, audience: &str) -> Value {
         let token = text(&tokens["id_token"]);
         let keys = serde_json::from_value::<JwkSet>(self.server.get("/jwks").json()).unwrap();
         let header = jsonwebtoken::decode_header(token).unwrap();
