@@ -21,7 +21,7 @@ use quorum::FormatVersion1;
 use serde_json::{Value, json};
 use state::backup::BackupMetadata;
 use state::testing::{TestKeyMaterial, node_key};
-use state::{PermitWindow, StateDir};
+use state::{ManifestSuccession, PermitWindow, StateDir};
 use tempfile::TempDir;
 use wire::keys::{SignatureAlgorithm, SigningKey};
 
@@ -347,6 +347,19 @@ impl TestDta {
         let mut state = StateDir::open(&self.state_dir()).unwrap();
         self.keys.reshare(&mut state, &next).unwrap();
         self.successor = Some(next);
+    }
+
+    pub(crate) fn add_hsm(&self) {
+        let (manifest, wraps) = self.keys.with_hsm("second");
+        let succession = ManifestSuccession {
+            manifest,
+            wraps,
+            key: &self.keys.key(),
+            next_key: None,
+            transcript: "{}",
+        };
+        let mut state = StateDir::open(&self.state_dir()).unwrap();
+        state.advance_manifest(succession).unwrap();
     }
 
     /// Adds a backup to the folder.

@@ -400,4 +400,14 @@ mod tests {
             "a = '/x/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/x/etc/dta/é"
         );
     }
+
+    #[test]
+    fn the_refusal_of_a_damaged_configuration_quotes_nothing_of_it() {
+        let damaged = VERSION_1.replace("1800000000", "\"swordfish\"");
+        let error = crate::testing::assert_refused(
+            ConfigBackup::parse(damaged.as_bytes()),
+            "it is damaged",
+        );
+        assert!(!format!("{:?}", error.lines()).contains("swordfish"));
+    }
 }

@@ -142,4 +142,17 @@ mod tests {
             )
         });
     }
+
+    #[test]
+    fn no_program_is_written_for_a_directory_that_its_sandbox_hides() {
+        let root = tempfile::tempdir_in("/tmp").unwrap();
+        let instance = Instance {
+            is_system: true,
+            ..Instance::at("east", root.path())
+        };
+        crate::testing::assert_refused(
+            install(&instance, InstanceKind::Dta, root.path()),
+            "runs in a sandbox",
+        );
+    }
 }

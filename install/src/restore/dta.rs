@@ -77,28 +77,7 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
         }
     };
     let restore = InstanceRestore::new(args, source, configuration)?;
-    let instance = &restore.instance;
-
-    // A backup that is only a state can be checked without any instance.
-    let path = |role, key| match restore.source.configuration {
-        None if args.check => Ok(PathBuf::new()),
-        _ => restore.configured_path(role, key),
-    };
-    if restore.configuration.hsm_instances.is_empty() {
-        path("hsm", "module")?;
-    }
-
-    let dta = DtaRestore {
-        restore: &restore,
-        instance,
-        flags,
-        backup,
-        key,
-        staging: StagingDirs::new(path("authority", "state_dir")?),
-        anchor: path("authority", "anchor_dir")?,
-        holders,
-        socket: OperatorSocketArgs::from_path(path("authority", "operator_socket")?),
-    };
+    let dta = DtaRestore::new(&restore, backup, key, holders)?;
     if args.check { dta.check() } else { dta.run() }
 }
 
@@ -142,7 +121,37 @@ fn find_instance_name(
     }
 }
 
-impl DtaRestore<'_> {
+impl<'a> DtaRestore<'a> {
+    pub(super) fn new(
+        restore: &'a InstanceRestore<'a>,
+        backup: StateBackup,
+        key: VerifierKey,
+        holders: Vec<ScriptedHolderKey>,
+    ) -> Result<Self> {
+        let args = restore.args;
+
+        // A backup that is only a state can be checked without any instance.
+        let path = |role, key| match restore.source.configuration {
+            None if args.check => Ok(PathBuf::new()),
+            _ => restore.configured_path(role, key),
+        };
+        if restore.configuration.hsm_instances.is_empty() {
+            path("hsm", "module")?;
+        }
+
+        Ok(Self {
+            restore,
+            instance: &restore.instance,
+            flags: &args.dta,
+            backup,
+            key,
+            staging: StagingDirs::new(path("authority", "state_dir")?),
+            anchor: path("authority", "anchor_dir")?,
+            holders,
+            socket: OperatorSocketArgs::from_path(path("authority", "operator_socket")?),
+        })
+    }
+
     /// Finds all that the restore would refuse, as far as that shows without the HSM and the holders.
     fn check(&self) -> Result {
         self.print_backup();

@@ -295,7 +295,7 @@ impl DtaRestore<'_> {
 
     /// Whether this restore may write the PIN file.
     /// Only the directory counts, because a file that is a link is replaced, and not written through.
-    fn owns_pin_file(&self, file: &Path) -> bool {
+    pub(super) fn owns_pin_file(&self, file: &Path) -> bool {
         !self.restore.is_below_another_root
             || real_path(&file.with_file_name("")).starts_with(real_path(&self.instance.root))
     }

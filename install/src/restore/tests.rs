@@ -1,11 +1,14 @@
 //! Most of these tests run the whole command without `--yes`, so a restore that no check refuses ends at its question.
 
+use ceremony::cli::backup::read_backup;
+use operator_protocol::log_names::verifier_for_all_nodes;
 use state::testing::TestKeyMaterial;
 
+use super::dta::DtaRestore;
 use super::*;
 use crate::backup::recovery_key;
 use crate::backup::testing::add_login_set;
-use crate::testing::{ASKS_FOR_CONSENT, TestDta, TestMachine};
+use crate::testing::{ASKS_FOR_CONSENT, TestDta, TestMachine, assert_refused};
 
 /// Asserts how `dta restore PATH FLAGS` ends on this machine, and that it changes nothing.
 #[track_caller]
@@ -218,6 +221,20 @@ fn a_check_refuses_a_backup_from_before_a_reshare() {
 }
 
 #[test]
+fn a_check_refuses_a_backup_from_before_a_change_of_hsms() {
+    let dta = TestDta::new();
+    let earlier = dta.back_up().state_file();
+    dta.add_hsm();
+    dta.back_up();
+    assert_ends(
+        &dta.machine,
+        &earlier,
+        "--check",
+        "was made before a change of HSMs",
+    );
+}
+
+#[test]
 fn a_check_refuses_a_folder_whose_log_or_settings_are_damaged() {
     let dta = TestDta::new();
     let configuration = dta.back_up().config_file();
@@ -299,6 +316,106 @@ fn a_restore_waits_for_an_unfinished_removal_and_for_another_restore() {
     assert_ends_in_place(&dta, "--replace", "the removal of east is not finished");
 }
 
+/// A D-TA whose restore was interrupted after the ceremony had written the new state beside the old one.
+fn interrupted_restore() -> TestDta {
+    let dta = TestDta::new();
+    let file = dta.back_up().state_file();
+    state::StateDir::restore(
+        &dta.state_dir().join("incoming"),
+        &read_backup(&file).unwrap(),
+    )
+    .unwrap();
+    dta.machine
+        .write(dta.instance.etc(RESTORE_MARKER), backup::file_name(&file));
+    dta
+}
+
+#[test]
+fn the_old_state_is_not_moved_from_under_an_authority_that_has_started_meanwhile() {
+    let dta = interrupted_restore();
+    dta.start_authority(false);
+    assert_ends_in_place(&dta, "", "an authority has started with the old state");
+}
+
+#[test]
+fn a_resumed_restore_takes_no_other_token_pin_or_log() {
+    let dta = interrupted_restore();
+    dta.machine.write("other-pin", "4321");
+    assert_ends_in_place(
+        &dta,
+        "--token-label two",
+        "--token-label can no longer be applied",
+    );
+    assert_ends_in_place(
+        &dta,
+        "--pin-file ~/other-pin",
+        "--pin-file can no longer be applied",
+    );
+
+    // This refusal follows the exchange of the states.
+    let args = dta.machine.args("~/var/backups/dta/east --log-is-lost");
+    assert_refused(restore(&args), "the state is restored already");
+}
+
+/// Gives `test` the restore of the newest backup of `dta` on `machine`, before its first step.
+fn with_restore(dta: &TestDta, machine: &TestMachine, test: impl FnOnce(&DtaRestore<'_>)) {
+    let args: RestoreArgs = machine.args(dta.folder().to_str().unwrap());
+    let source = BackupSource::locate(&args.path, None).unwrap();
+    let configuration = source.read_configuration(None).unwrap().unwrap();
+    let backup = read_backup(&source.state).unwrap();
+    let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
+
+    let restore = InstanceRestore::new(&args, source, configuration).unwrap();
+    test(&DtaRestore::new(&restore, backup, key, Vec::new()).unwrap());
+}
+
+#[test]
+fn the_folders_log_goes_on_only_if_nothing_was_signed_after_it() {
+    for is_complete in [true, false] {
+        let dta = backed_up_dta();
+        if !is_complete {
+            dta.log_change(0);
+        }
+        fs::remove_dir_all(dta.state_dir()).unwrap();
+
+        with_restore(&dta, &dta.machine, |restore| {
+            assert_eq!(restore.surviving_log().unwrap().is_some(), is_complete);
+        });
+    }
+}
+
+#[test]
+fn a_practice_restore_may_not_write_the_live_d_tas_pin_file() {
+    let dta = backed_up_dta();
+    let practice = TestMachine::new();
+    with_restore(&dta, &practice, |restore| {
+        assert!(restore.owns_pin_file(&practice.path("pin")));
+        assert!(!restore.owns_pin_file(&dta.instance.etc("pin")));
+    });
+}
+
+#[test]
+fn a_second_attempt_keeps_the_original_of_a_replaced_file() {
+    let dta = backed_up_dta();
+    let pin = dta.instance.etc("pin");
+    with_restore(&dta, &dta.machine, |restore| {
+        for attempt in ["first", "second"] {
+            restore.save_original(&pin).unwrap();
+            files::replace(&pin, attempt.as_bytes(), FileVisibility::Secret).unwrap();
+        }
+    });
+    assert_eq!(dta.machine.read(dta.instance.etc("pin.1.old")), "1234");
+}
+
+#[test]
+fn a_new_node_key_is_not_adopted_without_the_recoverys_records() {
+    let dta = backed_up_dta();
+    with_restore(&dta, &dta.machine, |restore| {
+        dta.machine
+            .assert_refuses("records are not verified yet", || restore.adopt_new_node());
+    });
+}
+
 /// A login service with one backup, and the flag for its recovery key.
 fn backed_up_login() -> (TestMachine, PathBuf, String) {
     let machine = TestMachine::with_login_files();
@@ -377,4 +494,17 @@ fn a_backups_file_never_replaces_one_that_the_machine_has() {
     .unwrap();
     assert_eq!(new.read(own), "# the operator's own");
     assert!(new.instance("east").has_role("authority"));
+}
+
+#[test]
+fn the_flags_for_the_other_kind_of_instance_are_not_ignored() {
+    assert_ends_in_place(&backed_up_dta(), "--unverified", "this is a D-TA's backup");
+
+    let (machine, folder, _) = backed_up_login();
+    assert_ends(
+        &machine,
+        &folder,
+        "--replace",
+        "this is a login service's backup",
+    );
 }

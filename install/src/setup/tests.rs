@@ -65,6 +65,31 @@ fn a_login_service_is_not_set_up_over_another() {
 }
 
 #[test]
+fn a_login_service_is_not_set_up_for_a_customer_whose_server_share_is_public() {
+    let machine = TestMachine::with_login_files();
+    let customer = machine.path("etc/dta/login/customer.toml");
+    machine.edit(
+        &customer,
+        "'shop'",
+        &format!("'shop{}'", mpin::pass::CUSTOMER_SUFFIX),
+    );
+    let args: SetupArgs = machine.args("second --self-signed");
+    let login = LoginSetup {
+        issuer: &format!("https://{}", machine.address).parse().unwrap(),
+        customer: &customer,
+        console: None,
+    };
+    machine.assert_refuses("its server share is public", || {
+        login::set_up(
+            &machine.instance("second"),
+            &args.login,
+            &args.listener,
+            &login,
+        )
+    });
+}
+
+#[test]
 fn a_machine_joins_only_a_shared_database_and_keeps_a_key_of_its_own() {
     let first = TestMachine::with_login_files();
     let directory = first.path("etc/dta/login");
@@ -182,4 +207,26 @@ fn a_certificate_from_another_ca_replaces_the_one_in_use_only_by_force() {
     let key = machine.read("etc/dta/east/tls.key");
     install("--force").unwrap();
     assert!(machine.read("etc/dta/east/tls.key") != key);
+}
+
+#[test]
+fn no_flag_installs_a_certificate_that_callers_would_refuse() {
+    let machine = TestMachine::with_dta_files("");
+    let east = machine.instance("east");
+    for (directory, host) in [("right", "127.0.0.1"), ("wrong", "localhost")] {
+        fs::create_dir(machine.path(directory)).unwrap();
+        let issuer = machine.instance(directory);
+        crate::certificate::generate_certificate(&issuer, host, "", &machine.path(directory))
+            .unwrap();
+    }
+
+    for (directory, refusal) in [
+        ("wrong", "127.0.0.1"),
+        ("right", "--ca-file does not contain the CA"),
+    ] {
+        let args: SetupArgs = machine.args(&format!(
+            "east --tls-cert ~/{directory}/tls.pem --tls-key ~/{directory}/tls.key --ca-file ~/wrong/ca.pem"
+        ));
+        machine.assert_refuses(refusal, || args.listener.apply(&east, "proxy", false));
+    }
 }
