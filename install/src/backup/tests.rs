@@ -111,8 +111,8 @@ fn a_failed_backup_removes_no_earlier_one() {
 fn the_copier_gets_no_access_through_a_link_in_the_folder() {
     let machine = TestMachine::new();
     let backup = machine.write("folder/backup", "");
-    let secret = machine.write("secret", "");
-    std::os::unix::fs::symlink(&secret, machine.path("folder/link")).unwrap();
+    let secret = machine.write("elsewhere/secret", "");
+    std::os::unix::fs::symlink(machine.path("elsewhere"), machine.path("folder/link")).unwrap();
 
     grant_group_read(&machine.path("folder"), backup.metadata().unwrap().gid());
     let modes = [backup, secret].map(|file| file.metadata().unwrap().mode() & 0o777);

@@ -203,17 +203,14 @@ fn switch_keys(
     let status: VerifierStatus = call_verifier(&config, &LoginOperatorRequest::Status)?;
     let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
     let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
-    let has_alarm = status
-        .logs
-        .as_ref()
-        .is_some_and(|logs| logs.findings.unacknowledged() > 0);
-    let is_stolen = args.stolen || has_alarm;
-
-    let key = usable_key(instance, key_change, &status)?;
-    ensure_ready_for_key_change(&status, is_stolen)?;
-    ensure_new_customers(&config, &pinned, &answers)?;
-    let threshold = validate_membership(&pinned, &answers, args)?;
-    let recovery_key = new_recovery_key(instance, key_change, args, is_stolen)?;
+    let CheckedKeyChange {
+        key,
+        is_stolen,
+        threshold,
+        recovery_key,
+    } = check_key_change(
+        instance, key_change, args, &config, &status, &pinned, &answers,
+    )?;
 
     terminal_io::mirror_until_prompt(!args.yes);
     print_heading(1, STEPS, "the D-TAs");
@@ -288,6 +285,44 @@ fn switch_keys(
         instance.config_file("verifier").display()
     ));
     Ok(agreed)
+}
+
+/// A change of keys that has passed all checks, and that the operator has yet to confirm.
+struct CheckedKeyChange {
+    key: SigningKey,
+    is_stolen: bool,
+    threshold: Option<u8>,
+    /// The file for a new recovery key.
+    recovery_key: Option<PathBuf>,
+}
+
+fn check_key_change(
+    instance: &Instance,
+    key_change: &KeyChangeRecord,
+    args: &LoginChangeArgs,
+    config: &Config,
+    status: &VerifierStatus,
+    pinned: &client::Config,
+    answers: &[ReceivedAnswer],
+) -> Result<CheckedKeyChange> {
+    let has_alarm = status
+        .logs
+        .as_ref()
+        .is_some_and(|logs| logs.findings.unacknowledged() > 0);
+    let is_stolen = args.stolen || has_alarm;
+
+    let key = usable_key(instance, key_change, status)?;
+    ensure_ready_for_key_change(status, is_stolen)?;
+    ensure_new_customers(config, pinned, answers)?;
+    let threshold = validate_membership(pinned, answers, args)?;
+    let recovery_key = new_recovery_key(instance, key_change, args, is_stolen)?;
+
+    Ok(CheckedKeyChange {
+        key,
+        is_stolen,
+        threshold,
+        recovery_key,
+    })
 }
 
 fn usable_key(

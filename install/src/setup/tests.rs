@@ -90,6 +90,23 @@ fn a_login_service_is_not_set_up_for_a_customer_whose_server_share_is_public() {
 }
 
 #[test]
+fn a_portal_without_tls_listens_only_on_loopback() {
+    let machine = TestMachine::new();
+    let args: SetupArgs = machine.args("login --join first --behind-proxy --listen 0.0.0.0:8080");
+    let issuer = "https://login.example".parse().unwrap();
+    machine.assert_refuses("must be a loopback address", || {
+        let proxies = login::TrustedProxies::named_by(&args.login);
+        login::PortalSetup::new(
+            &machine.instance("login"),
+            &args.login,
+            &args.listener,
+            &issuer,
+            proxies,
+        )
+    });
+}
+
+#[test]
 fn a_machine_joins_only_a_shared_database_and_keeps_a_key_of_its_own() {
     let first = TestMachine::with_login_files();
     let directory = first.path("etc/dta/login");
@@ -213,6 +230,8 @@ fn a_certificate_from_another_ca_replaces_the_one_in_use_only_by_force() {
 fn no_flag_installs_a_certificate_that_callers_would_refuse() {
     let machine = TestMachine::with_dta_files("");
     let east = machine.instance("east");
+    // After a restore, there may be no old certificate to compare with.
+    fs::remove_file(east.etc("tls.pem")).unwrap();
     for (directory, host) in [("right", "127.0.0.1"), ("wrong", "localhost")] {
         fs::create_dir(machine.path(directory)).unwrap();
         let issuer = machine.instance(directory);

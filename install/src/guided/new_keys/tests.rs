@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::testing::{TestMachine, assert_refused, signing_key};
+use crate::testing::{ASKS_FOR_CONSENT, TestMachine, assert_refused, signing_key};
 
 /// The configuration of a machine with the keys of this number, after `change` has replaced its first text by its second.
 fn config(number: u32, change: [&str; 2]) -> Config {
@@ -114,12 +114,20 @@ fn verifiers_that_differ_change_no_keys() {
 }
 
 #[test]
-fn older_keys_from_another_machine_are_refused_before_the_question() {
+fn keys_from_another_machine_are_checked_and_then_need_consent() {
     let machine = TestMachine::with_login_files();
     let login = machine.instance("login");
-    machine.assert_refuses("does not belong to a login service that shares", || {
-        take_from(&login, &login.config_dir(), false)
-    });
+    let take = || take_from(&login, &login.config_dir(), false);
+    machine.assert_refuses("does not belong to a login service that shares", take);
+
+    let settings = format!(
+        "database.url = 'postgres://verifier@{}/login'
+         previous = {{ customer = 'customer.toml', server_share = 'server-share', last_day = 2999-01-01, detached = true }}
+         issuer",
+        machine.address
+    );
+    machine.edit(login.config_file("verifier"), "issuer", &settings);
+    machine.assert_refuses(ASKS_FOR_CONSENT, take);
 }
 
 /// Requests new keys for the machine's login service.
@@ -143,7 +151,8 @@ fn agreement(to_suspend: Vec<UnsuspendedCustomer>) -> ConfirmedKeyChange {
 fn alarm(keyid: &str, at: Seconds) -> Value {
     let request =
         json!({ "number": 1, "dta": "east", "index": 1, "at": at, "what": "", "keyid": keyid });
-    json!({ "found": 1, "unknown": [request], "unchecked": {}, "accounts": [] })
+    let account = json!({ "dta": "east", "is_second_machine": false });
+    json!({ "found": 1, "unknown": [request], "unchecked": {}, "accounts": [account] })
 }
 
 #[test]
@@ -226,6 +235,41 @@ fn an_answer_with_an_old_customer_or_an_old_master_key_is_refused() {
             "refers to the old customer account",
         );
     }
+}
+
+#[test]
+fn a_change_of_keys_checks_the_verifier_and_the_answers_and_takes_an_alarm_for_a_theft() {
+    let machine = TestMachine::new();
+    let record = request_keys(&machine);
+    let pinned = client::Config::parse(&machine.pins(1, "shop", 1), &machine.root).unwrap();
+    let check = |changes: Value, customer| {
+        let answers = answers_with(&machine, [machine.pins(1, customer, 2)]);
+        check_key_change(
+            &machine.instance("login"),
+            &record,
+            &machine.args(""),
+            &config(1, ["previous =", "#"]),
+            &status(&changes),
+            &pinned,
+            &answers,
+        )
+    };
+
+    assert_refused(
+        check(json!({ "reason": OTHER_KEY_REASON }), "shop-2"),
+        "signing key differs",
+    );
+    assert_refused(
+        check(json!({}), "shop"),
+        "refers to the old customer account",
+    );
+
+    assert!(!check(json!({}), "shop-2").unwrap().is_stolen);
+    assert!(
+        check(json!({ "logs": alarm("old", 0) }), "shop-2")
+            .unwrap()
+            .is_stolen
+    );
 }
 
 #[test]
