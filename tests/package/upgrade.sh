@@ -16,7 +16,8 @@ enrol() { step login "echo '$2' >$1; dta device enroll --invitation $1 --device 
 at() { says login "$3" dta device login --device "$1.device" --pin-file pin --at "$2"; }
 # Both people still get in, and a new one gets shares from both D-TAs.
 works() {
-  await at bob http://localhost:8000/ "logged in as"
+  # The example says "logged in" up to 0.7.0, and "signed in" since.
+  await at bob http://localhost:8000/ "ed in as"
   await at kim http://localhost:8444/ Applications
   people=$((people + 1))
   enrol "new$people" "$(on login dta user add "new$people" 2>/dev/null)"
@@ -26,15 +27,15 @@ has_a_week_of_permits() {
   says login "for all users until" dta status login &&
     grep -qE "until ($(date -ud '6 days' +%F)|$(date -ud '7 days' +%F))" "$work/said.log"
 }
-# follow MACHINE PAGE HEADING [CHECK]: types each command of that section, and runs the check after each. A prompt
-# that names a machine overrides MACHINE.
+# follow MACHINE PAGE HEADING [CHECK [PROMPT ANSWER]...]: types each command of that section, and runs the check after
+# each. A prompt that names a machine overrides MACHINE.
 follow() {
   local commands prompt line
   commands=$(lines "$2" "$3")
   while read -r -u 4 prompt line; do
     name=${prompt%#}
     name=${name:-$1}
-    typed "$name" "$(sed "s/east/$name/g; s/SHARE/*.share/; s/KEY/*.holder/" <<<"$line")" >>"$work/$name.log"
+    typed "$name" "$(sed "s/east/$name/g; s/SHARE/*.share/; s/KEY/*.holder/" <<<"$line")" "${@:5}" >>"$work/$name.log"
     deliver "$name"
     ${4:-}
   done 4<<<"$commands"
@@ -150,7 +151,7 @@ for dta in east west; do
     await answers 200 "$dta" localhost:9465/authority/metrics
     step "$dta" "grep -E '^dta_degraded.*reshare-needed.* 1$' metrics"
     exits 1 is_content "$dta" "$OF_A_TRIAL"
-    follow "$dta" $TO_0_9 "Reshare after" works
+    follow "$dta" $TO_0_9 "Reshare after" works "Key file*" alice.holder "Key file*" alice.holder
   fi
   if [ "$dta" = "$spare" ]; then
     says "$dta" "is ready" dta doctor
@@ -186,7 +187,7 @@ await says east config-reloaded dta audit show --log /var/lib/dta/east/audit
 step east ./old-dta audit verify --log /var/lib/dta/east/audit --vkey east-ceremony/authority.vkey
 ok "dta-authority reloads, and an auditor's $release accepts its log"
 
-# The rest does not depend on the earlier release, so the latest one is enough.
+# The monitoring and the new alarms are tested only after an upgrade from 0.8.0.
 if is_before 0.8.0; then exit; fi
 
 for alert in DtaDegraded DtaLoginRolledBack; do
@@ -211,17 +212,19 @@ for name in east login; do await is_content "$name" "$OF_A_TRIAL"; done
 ok "the package has the new alerts, and only the named machine reads the metrics"
 
 reload_with_a_mistake 1
-database=/var/lib/dta-login/login
-step login "systemctl stop dta-portal@login.socket dta-portal@login dta-verifier@login
-  cp -p $database/login.db older.db
-  systemctl start dta-verifier@login dta-portal@login.socket dta-portal@login"
-works
-step login "systemctl stop dta-portal@login.socket dta-portal@login dta-verifier@login
-  cp -p older.db $database/login.db
-  systemctl start dta-verifier@login dta-portal@login.socket dta-portal@login"
+while_stopped() {
+  local units="dta-verifier@login dta-portal@login.socket dta-portal@login"
+  step login "systemctl stop $units; $*; systemctl start $units"
+}
+while_stopped cp -p /var/lib/dta-login/login/login.db older.db
+# This change asks no D-TA. A lost request would raise a warning of its own, up to a minute later.
+step login dta user add lost
+while_stopped cp -p older.db /var/lib/dta-login/login/login.db
 await says login "ALARM" dta status login
-exits 5 step login dta status login
+exits 1 step login dta status login
+says login "FAIL logs" dta doctor login
 typed login "dta login acknowledge" >>"$work/login.log"
 await step login dta status login
 works
+await is_content login "$OF_A_TRIAL"
 ok "the reload of a bad file fails, and so does the status after a rollback, until it is acknowledged"
