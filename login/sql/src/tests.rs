@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::TransactionAccess::{Exclusive, Shared, Snapshot};
 use crate::TransactionEnd::{Commit, RollBack};
-use crate::harness::{TestPgBouncer, TestPostgresCluster};
+use crate::harness::{PostgresTraffic, TestPgBouncer, TestPostgresCluster};
 use crate::postgres::{ConnectionRoute, translate};
 use crate::{
     BackendSession, CommitObserver, Error, PostgresConnectOptions, PostgresDatabase, PostgresUrl,
@@ -223,6 +223,77 @@ fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks
     });
     assert!(matches!(careless, Err(Error::Unmet("never"))));
     assert_eq!(balance(&session), 0);
+}
+
+#[test]
+fn a_queued_statement_that_fails_gives_its_own_error_and_leaves_the_connection_usable() {
+    let (behind, _pooler) = pooled();
+    for database in [on_postgres(TestPostgresCluster::shared()), behind] {
+        let session = database.session().unwrap();
+        session
+            .run_script("CREATE TABLE name (text TEXT UNIQUE); INSERT INTO name VALUES ('taken')")
+            .unwrap();
+
+        // The longest queue does not fit into one write of the driver, nor into one round trip.
+        for (before, after) in [(0, 0), (0, 2), (2, 0), (200, 40), (40, 200), (300, 300)] {
+            let add_around = |name: &str| {
+                session.transaction(Shared, Commit, || {
+                    (0..before).try_for_each(|_| session.run(ADD, Vec::new()))?;
+                    let name = SqlValue::Text(name.to_owned());
+                    session.run("INSERT INTO name VALUES (?1)", vec![name])?;
+                    (0..after).try_for_each(|_| session.run(ADD, Vec::new()))
+                })
+            };
+            let start = balance(&session);
+
+            let error = add_around("taken").unwrap_err().to_string();
+            assert!(error.contains("violates unique constraint"), "{error}");
+            assert_eq!(balance(&session), start);
+
+            add_around(&format!("{before} {after}")).unwrap();
+            assert_eq!(balance(&session), start + before + after);
+        }
+    }
+}
+
+#[test]
+fn the_server_answers_a_round_trip_at_once() {
+    let database = on_postgres(TestPostgresCluster::shared());
+    let session = database.session().unwrap();
+    let mut traffic = PostgresTraffic::default();
+    let add_twice = || {
+        session.run(ADD, Vec::new())?;
+        session.run(ADD, Vec::new())
+    };
+    traffic
+        .record(|| session.transaction(Shared, Commit, add_twice))
+        .unwrap();
+
+    assert_eq!((traffic.statements, traffic.flushes), (5, 1));
+    assert_eq!(balance(&session), 2);
+}
+
+#[test]
+fn a_value_that_is_larger_than_every_buffer_comes_back() {
+    on_both(|database| {
+        let values = [SqlValue::Bytes(Vec::from_iter(
+            (0..=250).cycle().take(1 << 20),
+        ))];
+        let echoed = row(&database.session().unwrap(), "SELECT ?1", &values).unwrap();
+        assert!(echoed == values);
+    });
+}
+
+#[test]
+fn a_server_on_a_unix_socket_must_allow_writes() {
+    let cluster = TestPostgresCluster::shared();
+    let name = cluster.create_database();
+    let setting = format!("ALTER DATABASE {name} SET default_transaction_read_only = on");
+    cluster.sql("postgres", &setting);
+
+    let database = SqlDatabase::Postgres(PostgresDatabase::new(cluster.server(&name)));
+    let error = database.session().map(drop).unwrap_err().to_string();
+    assert!(error.contains("database does not allow writes"), "{error}");
 }
 
 #[test]
