@@ -5,6 +5,7 @@ use std::error::Error;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use bech32::Hrp;
 use ceremony::keys::Passphrase;
 use ceremony::keys::sharefile::ShareFileName;
 use libfuzzer_sys::fuzz_target;
@@ -24,12 +25,26 @@ fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {
     }
 }
 
+/// No fuzzer guesses a checksum, so a hardware key comes as hex. A key that parses can be encrypted to.
+fn tagged_recipients(key: &[u8]) {
+    for prefix in ["age1tag", "age1tagpq"].map(Hrp::parse_unchecked) {
+        let text = age_core::primitives::bech32_encode(prefix, key);
+        if let Ok(recipient) = text.parse::<ShareRecipient>() {
+            assert_eq!(recipient.to_recipient().as_str(), text);
+            recipient.encrypt(b"share").expect("it needs no plugin");
+        }
+    }
+}
+
 fuzz_target!(|text: &str| {
     one_spelling::<HolderName>(text);
     one_spelling::<ShareFileName>(text);
     one_spelling::<SessionPurpose>(text);
     if let Ok(recipient) = text.parse::<ShareRecipient>() {
         assert_eq!(recipient.to_string(), text.to_lowercase());
+    }
+    if let Ok(key) = hex::decode(text) {
+        tagged_recipients(&key);
     }
     match Passphrase::validate_new(text.to_owned(), "alice") {
         Ok(passphrase) => assert_eq!(format!("{passphrase:?}"), "Passphrase(..)"),
