@@ -69,6 +69,8 @@ impl LoginMachine {
 }
 
 pub fn await_health(instance: &LoginInstance, port: u16, status: u16) {
+    // The portal repeats its last answer for this long, and that answer may be from before a crash.
+    std::thread::sleep(std::time::Duration::from_millis(500));
     wait_for("the health", || {
         TestPortalClient::at(instance, port).get("/health").status == status
     });
