@@ -28,7 +28,6 @@
         clippy::allow_attributes_without_reason
     )
 )]
-#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod blocking;
 #[cfg(any(test, feature = "harness"))]
