@@ -4,7 +4,7 @@
 //! what it has so far in a TLS record and a TCP segment of its own. So [`PipelineStream`] leaves out each `Sync`
 //! between two statements, and gives the driver the `ReadyForQuery` that it expects for it.
 //!
-//! Gain: the server sends 9 packets for a code flow instead of 28, and needs an eighth less CPU time for it.
+//! Gain: the server sends 9 packets for a code flow instead of 28, and needs a tenth less CPU time for it.
 //!
 //! Invariant: no statement and no result is changed, and the last statement of a round trip, such as `COMMIT`, is
 //! answered by the server alone. After an error, the server skips the pipeline's remaining statements. Each of those
