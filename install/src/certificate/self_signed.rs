@@ -8,7 +8,7 @@ use base::files::{self, FileVisibility};
 use cli_support::Instance;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use server_support::certificates::CertificateChain;
 use zeroize::Zeroizing;
@@ -31,8 +31,9 @@ pub(crate) fn generate_certificate(
     user: &str,
     directory: &Path,
 ) -> Result<[PathBuf; 3]> {
-    let ca_key = KeyPair::generate().map_err(failed)?;
-    let key = KeyPair::generate().map_err(failed)?;
+    // Every client takes P-256, and its handshakes cost less than those of rcgen's default, P-384.
+    let new_key = || KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed);
+    let (ca_key, key) = (new_key()?, new_key()?);
     let mut ca = CertificateParams::default();
     let mut leaf = CertificateParams::new([host.to_owned()]).map_err(failed)?;
 

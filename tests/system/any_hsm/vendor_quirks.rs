@@ -110,7 +110,9 @@ fn the_shell_client_pins_a_p256_node_key() {
             .into()
     };
     assert_output(&ask(pin("node_key_p256")), 0, &[&share]);
-    let other = rcgen::KeyPair::generate().unwrap().public_key_pem();
+    let other = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .unwrap()
+        .public_key_pem();
     assert_output(&ask(other), 1, &["not certified by the pinned node key"]);
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    PKCS_ECDSA_P256_SHA256,
 };
 
 use super::write_private;
@@ -26,7 +27,7 @@ pub enum TestCertificateValidity {
 impl TestPki {
     /// Makes the CA, and writes its certificate to `ca.pem` in a directory of this name.
     pub fn new(directory: &Path, name: &str) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut ca = CertificateParams::new(Vec::new()).unwrap();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.distinguished_name.push(DnType::CommonName, name);
@@ -51,7 +52,7 @@ impl TestPki {
         purpose: ExtendedKeyUsagePurpose,
         valid: TestCertificateValidity,
     ) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut leaf = CertificateParams::new(vec![name.to_owned()]).unwrap();
         leaf.distinguished_name.push(DnType::CommonName, file);
         leaf.extended_key_usages = vec![purpose];
@@ -75,7 +76,7 @@ impl TestPki {
 
 /// A CA, a certificate from it for `localhost`, and that certificate's key, all in PEM.
 pub fn certificates() -> (String, String, String) {
-    let ca_key = KeyPair::generate().expect("a key pair");
+    let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key pair");
     let mut ca = CertificateParams::new(Vec::new()).expect("valid parameters");
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     // Each CA needs a unique name. OpenSSL treats a certificate named like its issuer as self-signed, and tries the
@@ -84,7 +85,7 @@ pub fn certificates() -> (String, String, String) {
     ca.distinguished_name.push(DnType::CommonName, name);
     let ca_pem = ca.self_signed(&ca_key).expect("a certificate").pem();
     let issuer = Issuer::new(ca, ca_key);
-    let key = KeyPair::generate().expect("a key pair");
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key pair");
     let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
     let mut leaf = CertificateParams::new(names).expect("valid names");
     leaf.distinguished_name
