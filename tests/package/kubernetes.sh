@@ -18,7 +18,10 @@ as_postgres psql --set ON_ERROR_STOP=1 --host "$work/postgres" <<<"CREATE ROLE v
 cp ~/tls/fullchain.pem db-ca.pem
 guide "The login service on Kubernetes" 1 's/--out/--customer pods &/'
 (answer)
+# Set-up would refuse the recovery key of the login under Compose, with the exit code that the guide expects here.
+rm login.recovery-key
 guide "The login service on Kubernetes" 2
+[ -s first/etc/dta/login/server-share ]
 
 mkdir "$work/secret"
 # kubectl takes only the files of a directory.
