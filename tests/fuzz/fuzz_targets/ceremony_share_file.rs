@@ -19,7 +19,8 @@ fuzz_target!(|bytes: &[u8]| {
     let path = match bytes.split_first() {
         Some((b's', plaintext)) => {
             let recipient = HOLDER.public().recipient.to_string();
-            let recipient: operator_protocol::holder::x25519::Recipient = recipient.parse().expect("it is native");
+            let recipient: operator_protocol::holder::x25519::Recipient =
+                recipient.parse().expect("it is native");
             let sealed = age::encrypt(&recipient, plaintext).expect("memory takes it");
             dta_fuzz::file("fuzz.share", &sealed)
         }
