@@ -36,6 +36,7 @@ use cli_support::{
     Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
 };
 use login_server::verifier;
+use operator_protocol::holder::x25519;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
 use quorum::ManifestChain;
 use rustix::process::geteuid;
@@ -314,7 +315,7 @@ struct LoginKeys {
     config: verifier::Config,
     state_digest: Result<Hash>,
     /// `None` if the login has no recovery key yet.
-    recipient: Option<operator_protocol::holder::x25519::Recipient>,
+    recipient: Option<x25519::Recipient>,
 }
 
 impl LoginKeys {

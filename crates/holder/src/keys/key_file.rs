@@ -22,7 +22,7 @@ use age::secrecy::{ExposeSecret, SecretString};
 use base::ExitKind;
 #[cfg(unix)]
 use base::files::FileError;
-use operator_protocol::holder::{HolderName, HolderNameError, HolderPublicKeys};
+use operator_protocol::holder::{HolderName, HolderNameError, HolderPublicKeys, x25519};
 use quorum::HolderSigningKey;
 use zeroize::Zeroizing;
 
@@ -133,7 +133,7 @@ impl HolderSecrets {
     /// Generates keys for the holder `name`, in memory only.
     pub fn generate(name: &HolderName) -> Result<Self, HolderSecretsError> {
         with_stack_wipe(|| {
-            let identity = Box::new(operator_protocol::holder::x25519::generate());
+            let identity = Box::new(x25519::generate());
             Self::generate_for_identity(name, HolderAgeIdentity::X25519(identity))
         })
     }
@@ -246,7 +246,7 @@ impl HolderSecrets {
     }
 
     /// The X25519 identity, if the key file has one.
-    pub fn x25519(&self) -> Option<&age::x25519::Identity> {
+    pub fn x25519(&self) -> Option<&x25519::Identity> {
         match &self.identity {
             HolderAgeIdentity::X25519(identity) => Some(identity),
             HolderAgeIdentity::Plugin(_) => None,

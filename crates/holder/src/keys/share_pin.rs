@@ -318,6 +318,7 @@ impl PinEncryptedShare {
     }
 }
 
+/// Both come last in the prefix of a PIN layer, after the algorithm and its cost.
 fn salt_and_nonce(layer: &[u8]) -> (&[u8], &[u8; NONCE_BYTES]) {
     layer[10..PREFIX_BYTES]
         .split_last_chunk()

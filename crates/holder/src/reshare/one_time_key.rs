@@ -4,7 +4,7 @@ use std::path::Path;
 
 use age::secrecy::ExposeSecret;
 use operator_protocol::change::reshare::{OneTimeKey, split_new_share};
-use operator_protocol::holder::ShareRecipient;
+use operator_protocol::holder::{ShareRecipient, x25519};
 use quorum::{FormatVersion1, ManifestHash};
 
 use crate::keys::sharefile::{self, DecryptedShare, ShareFileContents, ShareFileError};
@@ -15,7 +15,7 @@ pub fn generate_one_time_key(
     manifest: ManifestHash,
     holder: &HolderSecrets,
 ) -> Result<OneTimeKey, ShareFileError> {
-    let identity = operator_protocol::holder::x25519::generate();
+    let identity = x25519::generate();
     let secret = identity.to_string();
     let public = holder.public();
 
@@ -55,7 +55,7 @@ pub fn decrypt_new_share(
         let identity = str::from_utf8(&secret)
             .ok()
             .and_then(|text| text.parse().ok());
-        let identity: age::x25519::Identity = identity.ok_or_else(|| ShareFileError::Damaged {
+        let identity: x25519::Identity = identity.ok_or_else(|| ShareFileError::Damaged {
             path: path.to_owned(),
             reason: "its one-time key is not an X25519 identity",
         })?;
