@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { DESK, PIN, app, member, said, stopClock, user } from './desk.js';
-import { DTA, ISSUER, PHONE, browser, click, dta, examine, sees, type } from './stage.js';
+import { DTA, ISSUER, PHONE, awaitTomorrowsPermits, browser, click, dta, examine, sees, type } from './stage.js';
 
 const ODD = '<b>{app}</b> & "co"';
 const ada = await member('ada', 'root', { viewport: { width: 1100, height: 800 } });
@@ -22,6 +22,7 @@ await sees(hana, 'can change a member of the group root');
 
 await ada.goto(DESK);
 await sees(ada, 'ada signed in to Console.');
+await awaitTomorrowsPermits();
 // From here on the verifier's clock stands still, six minutes after Ada's PIN.
 stopClock(360);
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
-import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, sees, type } from './stage.js';
+import { ISSUER, PHONE, PORT, awaitTomorrowsPermits, browser, click, device, dta, enrol, sees, type } from './stage.js';
 
 /** @import { Page, Route } from 'playwright-core' */
 
@@ -136,6 +136,7 @@ await sees(page, 'This site did not respond correctly. Try again');
 // Ann reads the news for longer than `onward` lasts.
 await type(page, 'your PIN', PIN);
 await sees(page, '2 wrong PINs were typed');
+await awaitTomorrowsPermits();
 later(11);
 await click(page, 'Continue');
 await sees(page, 'POST a code for lost');

@@ -30,6 +30,12 @@ export async function serve(port, ...words) {
   while (!(await listens())) assert.equal(await setTimeout(50, server.exitCode), null);
 }
 
+/** A verifier whose clock is ahead cannot ask the D-TAs, and the time that a story skips may include midnight. */
+export async function awaitTomorrowsPermits() {
+  const coveredUntil = () => JSON.parse(dta('user', 'status', '--json')).covered_until;
+  while (coveredUntil() <= Date.now() / 1000 + 86_400) await setTimeout(100);
+}
+
 export const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
 
 /** A browser profile of its own. */

@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use sql::harness::{self, TestPostgresCluster};
 
-use super::Dta;
-use super::clock::FakeClock;
-use super::customer::TestCustomer;
-use super::process::{CommandOutput, ServerProcess, dta, free_port};
+use super::clock::{FakeClock, MonotonicMode};
+use super::customer::{TestCustomer, now};
+use super::process::{CommandOutput, ServerProcess, dta, free_port, wait_for};
+use super::{Dta, write_private};
 
 pub const PIN: &str = "904711";
 pub const ETC: &str = "etc/dta/login";
@@ -72,6 +72,24 @@ impl LoginInstance {
         };
         self.postgres = is_wanted.then(|| self.postgres.take().unwrap_or_else(made));
         self
+    }
+
+    /// Gives the verifier a clock that the test sets, and lets it fetch a week's permits.
+    pub fn with_clock(mut self) -> Self {
+        self.clock = Some(FakeClock::new(&self.path("clock"), MonotonicMode::Stays));
+        for dta in &self.dtas {
+            set_policy(dta, "permit_window_days = 7");
+        }
+        self
+    }
+
+    /// Call it before the clock moves. A verifier whose clock is ahead cannot ask the D-TAs, and even two skipped
+    /// minutes may include midnight.
+    pub fn wait_for_a_weeks_permits(&self) {
+        let in_six_days = now() + 6 * 86_400;
+        wait_for("a week's permits", || {
+            self.json("user status")["covered_until"].as_u64() > Some(in_six_days)
+        });
     }
 
     pub fn cluster(&self) -> &TestPostgresCluster {
@@ -247,4 +265,12 @@ impl LoginInstance {
     pub fn write(&self, name: &str, text: &str) {
         fs::write(self.path(name), text).unwrap();
     }
+}
+
+/// Sets the policy of the login service's customer at one D-TA.
+pub fn set_policy(dta: &Dta, policy: &str) {
+    let file = dta.path("policy.toml");
+    write_private(&file, policy);
+    dta.operator(&format!("customer policy set login --file {file:?}"))
+        .ok();
 }

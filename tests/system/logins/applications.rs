@@ -6,7 +6,6 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::phone::SimulatedPhone;
 use crate::common::portal_client::TestPortalClient;
@@ -117,12 +116,7 @@ fn a_refused_address_comes_with_one_that_works() {
 
 #[test]
 fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
-    let mut instance = LoginInstance::prepare("https");
-    instance.clock = Some(FakeClock::new(
-        &instance.path("clock"),
-        MonotonicMode::Stays,
-    ));
-    let mut instance = instance.running();
+    let mut instance = LoginInstance::prepare("https").with_clock().running();
     let application = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = application.local_addr().unwrap();
     let secret = instance.add_app(&format!(

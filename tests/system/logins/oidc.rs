@@ -7,7 +7,6 @@ use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{DecodingKey, Validation};
 use serde_json::{Value, json};
 
-use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::http::HttpResponse;
 use crate::common::login_instance::{ETC, LoginInstance, PIN};
 use crate::common::portal_client::TestPortalClient;
@@ -39,11 +38,7 @@ fn parameters(address: &str) -> Parameters {
 impl OidcFixture {
     /// Alice is signed in, and the verifier's clock stands still.
     fn new() -> Self {
-        let mut instance = LoginInstance::prepare("https");
-        instance.clock = Some(FakeClock::new(
-            &instance.path("clock"),
-            MonotonicMode::Stays,
-        ));
+        let instance = LoginInstance::prepare("https").with_clock();
         let mut fixture = Self::with_app(instance.running());
         let instance = &fixture.instance;
         instance.add_app("spa --public --es256 --scope profile --redirect https://app.example/cb");
@@ -67,6 +62,9 @@ impl OidcFixture {
     }
 
     fn wait(&self, seconds: u64) {
+        if seconds > 0 {
+            self.instance.wait_for_a_weeks_permits();
+        }
         let clock = self.instance.clock.as_ref().unwrap();
         clock.stop_at(clock.now() + seconds);
     }

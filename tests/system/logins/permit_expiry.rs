@@ -4,12 +4,10 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::machines::phone;
-use crate::common::clock::{FakeClock, MonotonicMode};
-use crate::common::login_instance::LoginInstance;
+use crate::common::login_instance::{LoginInstance, set_policy};
 use crate::common::login_machine::LoginMachine;
 use crate::common::portal_client::TestPortalClient;
 use crate::common::process::wait_for;
-use crate::common::{Dta, write_private};
 
 const DAY: i64 = 86_400;
 pub(super) const NOBODY_ENROLS: &str = "warning: nobody can enrol right now";
@@ -17,21 +15,10 @@ pub(super) const RUN_OUT: &str = "have run out for 1 device, which cannot sign i
 
 #[test]
 fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
-    let mut instance = LoginInstance::prepare("https");
-    instance.clock = Some(FakeClock::new(
-        &instance.path("clock"),
-        MonotonicMode::Stays,
-    ));
-    for dta in &instance.dtas {
-        set_policy(dta, "permit_window_days = 7");
-    }
-    let mut instance = instance.running();
+    let mut instance = LoginInstance::prepare("https").with_clock().running();
     let secret = instance.add_app("app --refresh-tokens --redirect https://app.example/cb");
     let ann = phone(&instance, "ann");
-    let in_six_days = base::time::unix_seconds().cast_signed() + 6 * DAY;
-    wait_for("a week's permits", || {
-        instance.json("user status")["covered_until"].as_i64() > Some(in_six_days)
-    });
+    instance.wait_for_a_weeks_permits();
 
     // Friday evening.
     instance.dtas[1].operator("lock").ok();
@@ -189,13 +176,6 @@ pub(super) fn turn_permits_off(instance: &LoginInstance) {
     wait_for("the reload", || {
         !instance.run("user status").stdout.contains("\npermits ")
     });
-}
-
-fn set_policy(dta: &Dta, policy: &str) {
-    let file = dta.path("policy.toml");
-    write_private(&file, policy);
-    dta.operator(&format!("customer policy set login --file {file:?}"))
-        .ok();
 }
 
 fn has_line(text: &str, start: &str, part: &str) -> bool {

@@ -4,7 +4,6 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use super::rotation;
-use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::process::wait_for;
 use crate::common::process::{CommandOutput, ServerProcess, chromium, dta, free_port};
@@ -172,13 +171,8 @@ fn at_the_console(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
 
 /// Runs a story that can set the verifier's clock. `keys` go into `verifier.toml`.
 fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
-    let mut instance = LoginInstance::prepare("https");
     // On PostgreSQL, the verifier takes its time from the database.
-    instance.clock = Some(FakeClock::new(
-        &instance.path("clock"),
-        MonotonicMode::Stays,
-    ));
-    let mut instance = instance.running();
+    let mut instance = LoginInstance::prepare("https").with_clock().running();
     instance.configure("verifier", &keys(&instance));
     instance.start_verifier();
     if name == "alarm" {
