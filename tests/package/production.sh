@@ -79,7 +79,7 @@ certbot=$work/login/etc/letsencrypt/live/login.example
 install -D "$work/ca/login.key" "$certbot/privkey.pem"
 cat "$work"/ca/{login,issuing}.pem >"$certbot/fullchain.pem"
 # Mail replaces the trial's texts with the new ones.
-rm -f "$work"/*/root/*.{request,answer}
+for name in "${machines[@]}"; do rm -f "$work/$name"/root/*.{request,answer}; done
 for line in "${start[@]}"; do
   operate "${line/login start/login start --ca-file ca.pem}" "first administrator" kim
   deliver "$name"
