@@ -32,6 +32,9 @@ const BROWSER_SCHEMES: [&str; 13] = [
     "wss",
 ];
 
+/// What [`exact_url`] requires, as the end of a refusal.
+const EXACT_URL_RULE: &str = "in ASCII and without a space, # or *";
+
 /// An `[[app]]` of `verifier.toml`; `docs/samples/verifier.toml` explains each key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -144,16 +147,13 @@ impl RegisteredApp {
         }
 
         // RFC 8707, section 2. Such a URI has a colon, so it is no application's id, and no ID token's audience.
-        let is_resource = |text: &str| {
-            let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
-            is_valid_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
-        };
+        let is_resource = |text: &str| is_valid_name(text) && exact_url(text).is_some();
 
         let of_rules = self.allowed_scopes.iter().map(|rule| &rule.resource);
         let mut resources = self.resource.iter().chain(&self.may_call).chain(of_rules);
         let bad = resources.find(|text| !is_resource(text))?;
         Some(format!(
-            "the resource {bad:?} must be a full URI such as https://api.example, of at most 254 characters, without # or *"
+            "the resource {bad:?} must be a full URI such as https://api.example, of at most 254 characters, {EXACT_URL_RULE}"
         ))
     }
 
@@ -189,7 +189,7 @@ impl RegisteredApp {
 
         if let Some(bad) = self.addresses().find(|text| !is_valid_redirect_uri(text)) {
             return Some(format!(
-                "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, without # or *"
+                "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, {EXACT_URL_RULE}"
             ));
         }
 
@@ -202,13 +202,13 @@ impl RegisteredApp {
             .find(|text| !(is_reachable(text) || (self.plain_backchannel && is_plain_http(text))))
         {
             return Some(format!(
-                "{bad:?} must be a full https URL (http only on localhost, or with `plain_backchannel` on a private network), without #"
+                "{bad:?} must be a full https URL (http only on localhost, or with `plain_backchannel` on a private network), {EXACT_URL_RULE}"
             ));
         }
 
         if let Some(bad) = self.password_form.iter().find(|text| !is_reachable(text)) {
             return Some(format!(
-                "{bad:?} must be a full https URL (http only on localhost), without #"
+                "{bad:?} must be a full https URL (http only on localhost), {EXACT_URL_RULE}"
             ));
         }
 

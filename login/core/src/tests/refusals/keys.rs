@@ -78,6 +78,27 @@ fn an_origin_has_tls_unless_it_is_on_this_machine() {
 }
 
 #[test]
+fn the_refusal_of_an_address_names_the_characters_that_it_cannot_have() {
+    for path in ["rückruf", "call back", "callback\u{a0}", "#callback", "*"] {
+        let address = format!("https://shop.example/{path}");
+        for (key, value) in [
+            ("redirect", json!([address])),
+            ("logout_redirect", json!([address])),
+            ("backchannel_logout", json!(address)),
+            ("password_form", json!(address)),
+            ("resource", json!(address)),
+        ] {
+            let hash = base::sha256(b"secret");
+            let table = json!({ "id": "shop", "secret_sha256": hash, "radius": true, key: value });
+            let app = serde_json::from_value(table).unwrap();
+            let message = RegisteredApp::check_all(&[app]).unwrap_err();
+            let rule = "in ASCII and without a space, # or *";
+            assert!(message.contains(rule), "{key}: {message}");
+        }
+    }
+}
+
+#[test]
 fn an_application_cannot_have_rights_that_are_unsafe_together() {
     let check = |mut table: Value| {
         table["id"] = json!("shop");
