@@ -227,6 +227,17 @@ fn a_certificate_from_another_ca_replaces_the_one_in_use_only_by_force() {
 }
 
 #[test]
+fn a_generated_certificate_has_a_p256_key() {
+    let machine = TestMachine::new();
+    let east = machine.instance("east");
+    crate::certificate::generate_certificate(&east, "localhost", "", &machine.root).unwrap();
+
+    let pem = fs::read_to_string(machine.root.join("tls.key")).unwrap();
+    let key = rcgen::KeyPair::from_pem(&pem).unwrap();
+    assert!(key.is_compatible(&rcgen::PKCS_ECDSA_P256_SHA256));
+}
+
+#[test]
 fn no_flag_installs_a_certificate_that_callers_would_refuse() {
     let machine = TestMachine::with_dta_files("");
     let east = machine.instance("east");
