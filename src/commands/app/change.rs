@@ -18,7 +18,7 @@ use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest, UN
 use login_server::verifier::{Config, LoadedVerifierConfig, database};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::de::DeserializeOwned;
-use toml_edit::{DocumentMut, Table, value};
+use toml_edit::{Table, value};
 
 use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
 
@@ -394,8 +394,7 @@ fn edit_app_table(
     id: &str,
     new: Option<&RegisteredApp>,
 ) -> Result<String> {
-    let mut document =
-        base::text::parse_or_tidy(text, str::parse::<DocumentMut>).map_err(failed)?;
+    let mut document = cli_support::settings::parse_document(text)?;
     // Trailing comments belong to the existing content, and must not move into a new table.
     let end = document.trailing().as_str().unwrap_or_default().to_owned();
     let tables = document
