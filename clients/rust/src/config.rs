@@ -127,14 +127,13 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] names the key.
     pub fn parse(text: &str, directory: &Path) -> Result<Config, ConfigError> {
-        let toml = |error: toml::de::Error| ConfigError::Toml(error.to_string().trim().to_owned());
         let table: toml::Table =
-            text::parse_or_tidy(text, |text| toml::from_str(text)).map_err(toml)?;
+            text::parse_or_tidy(text, text::parse_toml).map_err(ConfigError::Toml)?;
         check_names(&table)?;
 
         // Parse the text again, and not the table, because only then does an error have a line number.
-        let file: CustomerToml =
-            text::parse_or_tidy(text, |text| toml::from_str(text)).map_err(toml)?;
+        let file: CustomerToml = text::parse_or_tidy(text, |text| toml::from_str(text))
+            .map_err(|error| ConfigError::Toml(error.to_string().trim().to_owned()))?;
         if file.dta.is_empty() {
             return Err(ConfigError::NoDta);
         }

@@ -40,7 +40,7 @@ pub(crate) fn handle_request(request: &[u8]) -> HostResult {
         ["toml", file] => {
             let table = text::parse_or_tidy(
                 &text::decode(&decode_hex(file)?)?,
-                str::parse::<toml::Table>,
+                text::parse_toml::<toml::Table>,
             )?;
             Ok(serde_json::to_vec(&table)?.into())
         }

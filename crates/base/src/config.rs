@@ -5,6 +5,8 @@
 use serde::de::value::Error as NoValue;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 
+use crate::text::parse_toml;
+
 /// Why a text is not a configuration. The caller words it, and names the file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConfigParseError {
@@ -15,7 +17,7 @@ pub enum ConfigParseError {
         /// All known keys, with commas between them.
         known: String,
     },
-    /// Not TOML, a key missing, or a wrong value. The message shows the line.
+    /// Not TOML, a key missing, or a wrong value. The message shows the line, unless [`parse_toml`] withholds it.
     Invalid(String),
 }
 
@@ -31,9 +33,7 @@ impl ConfigParseError {
 
 /// Parses `text` as the struct `T`. A nested struct refuses unknown keys only if it has `deny_unknown_fields`.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ConfigParseError> {
-    let invalid =
-        |error: toml::de::Error| ConfigParseError::Invalid(error.to_string().trim_end().to_owned());
-    let table = toml::from_str(text).map_err(invalid)?;
+    let table = parse_toml(text).map_err(ConfigParseError::Invalid)?;
     if let Some(key) = unknown_key::<T>(&table) {
         return Err(ConfigParseError::unknown(key, field_names::<T>()));
     }
@@ -48,7 +48,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ConfigParseError> {
             ConfigParseError::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
         }
         Some((key, known)) => ConfigParseError::unknown(key, &known),
-        None => invalid(error),
+        None => ConfigParseError::Invalid(error.to_string().trim_end().to_owned()),
     })
 }
 

@@ -13,7 +13,7 @@ use toml_edit::{DocumentMut, Item, Value};
 use crate::Instance;
 
 pub fn parse_document(text: &str) -> Result<DocumentMut> {
-    base::text::parse_or_tidy(text, str::parse::<DocumentMut>).map_err(failed)
+    base::text::parse_or_tidy(text, base::text::parse_toml).map_err(failed)
 }
 
 pub fn read(file: &Path) -> Result<DocumentMut> {

@@ -174,8 +174,8 @@ pub(crate) fn create_directories(instance: &Instance) -> Result {
 /// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
 fn customer_files(instance: &Instance, path: &Path) -> Result<Vec<(PathBuf, String)>> {
     let read = |path: &Path| files::read_text(path, base::text::MAX_FILE_LEN);
-    let mut table =
-        base::text::parse_or_tidy(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;
+    let mut table = base::text::parse_or_tidy(&read(path)?, base::text::parse_toml::<toml::Table>)
+        .map_err(failed)?;
     table.insert("key_file".to_owned(), "customer.key".into());
 
     let mut texts = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::common::process::CommandOutput;
+use crate::common::process::{CommandOutput, run};
 use crate::common::shell_commands::shell;
 
 #[test]
@@ -115,4 +115,40 @@ fn a_self_signed_certificate_suits_apples_devices_and_the_doctor_names_one_that_
         );
     }
     assert!(!sh(&format!("rm etc/dta/east/tls.pem; {setup}")).contains("Apple"));
+}
+
+#[test]
+fn a_secret_that_is_passed_as_a_configuration_is_not_quoted() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
+    let refusal = |command: &str, text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let output = run(&format!("{command} --config {file:?}"), &[]);
+        assert_ne!(output.code, 0, "{command}");
+        output.stdout + &output.stderr
+    };
+
+    for command in [
+        "hsm",
+        "authority",
+        "proxy",
+        "verifier",
+        "portal",
+        "request log",
+        "request split",
+    ] {
+        for secret in [
+            "swordfish and chips\n",
+            "swordfish==",
+            "\u{feff}# created today\r\nswordfish\r\n",
+            "{\"share\": \"swordfish\"}\n",
+        ] {
+            let message = refusal(command, secret);
+            let is_withheld = message.contains("wrong file") && !message.contains("swordfish");
+            assert!(is_withheld, "{command}: {message}");
+        }
+
+        let message = refusal(command, "a = 1\nb = two\n");
+        assert!(message.contains("2 | b = two"), "{command}: {message}");
+    }
 }

@@ -8,9 +8,11 @@
 
 mod pem_blocks;
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use zeroize::Zeroizing;
@@ -119,6 +121,25 @@ pub fn tidy_signed_note(text: &str) -> String {
 /// Parses the text unchanged, and tidies it only if that fails: a dash in a quoted path may be intended.
 pub fn parse_or_tidy<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
     parser(text).or_else(|_| parser(&tidy(text)))
+}
+
+/// Parses `text` as `T`, a TOML table or document. The error quotes the faulty line only if the text has a setting: a
+/// file without one was probably passed by mistake, and may hold a share or a passphrase.
+pub fn parse_toml<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
+    // Comments and blank lines are valid TOML too.
+    let begins_setting = |first: char| first.is_ascii_alphanumeric() || first == '[';
+    let is_setting =
+        |line: &str| line.trim_start().starts_with(begins_setting) && line.parse::<T>().is_ok();
+
+    text.parse().map_err(|error: T::Err| {
+        let message = error.to_string();
+        if text.lines().any(is_setting) {
+            return message.trim_end().to_owned();
+        }
+
+        let position = first_line(&message);
+        format!("{position}; no line has the form `key = \"value\"`, so this may be the wrong file")
+    })
 }
 
 /// The first non-blank line.

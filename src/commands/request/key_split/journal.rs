@@ -262,9 +262,9 @@ pub(super) fn read_toml(path: &Path) -> Result<DocumentMut> {
         path: path.clone(),
         source,
     });
-    text::parse_or_tidy(&read.map_err(failure::from_config_error)?, str::parse::<DocumentMut>).map_err(|error| {
+    text::parse_or_tidy(&read.map_err(failure::from_config_error)?, text::parse_toml).map_err(|error| {
         usage(format!("{} is not TOML", path.display()))
-            .because(error.to_string().trim().to_owned())
+            .because(error)
             .remedy_is("save what `dta customer accept` or `dta customer add` printed at that D-TA, unchanged")
     })
 }
