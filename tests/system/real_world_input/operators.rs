@@ -142,13 +142,15 @@ fn a_secret_that_is_passed_as_a_configuration_is_not_quoted() {
             "swordfish==",
             "\u{feff}# created today\r\nswordfish\r\n",
             "{\"share\": \"swordfish\"}\n",
+            "#swordfish\n",
+            "PORT=8080\nCLIENT_SECRET=swordfish\n",
         ] {
             let message = refusal(command, secret);
-            let is_withheld = message.contains("wrong file") && !message.contains("swordfish");
-            assert!(is_withheld, "{command}: {message}");
+            assert!(!message.contains("swordfish"), "{command}: {message}");
         }
 
-        let message = refusal(command, "a = 1\nb = two\n");
-        assert!(message.contains("2 | b = two"), "{command}: {message}");
+        let message = refusal(command, "a = 1\nb = one\n");
+        let expected = "at line 2, column 5: string values must be quoted";
+        assert!(message.contains(expected), "{command}: {message}");
     }
 }

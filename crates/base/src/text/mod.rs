@@ -123,22 +123,15 @@ pub fn parse_or_tidy<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) ->
     parser(text).or_else(|_| parser(&tidy(text)))
 }
 
-/// Parses `text` as `T`, a TOML table or document. The error quotes the faulty line only if the text has a setting: a
-/// file without one was probably passed by mistake, and may hold a share or a passphrase.
+/// Parses `text` as `T`, a TOML table or document. The error has the position and the reason, but does not quote the
+/// line: a file that is not TOML may have been passed by mistake, and hold a share or a passphrase.
 pub fn parse_toml<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
-    // Comments and blank lines are valid TOML too.
-    let begins_setting = |first: char| first.is_ascii_alphanumeric() || first == '[';
-    let is_setting =
-        |line: &str| line.trim_start().starts_with(begins_setting) && line.parse::<T>().is_ok();
-
     text.parse().map_err(|error: T::Err| {
+        // The quotation stands between the first line and the last.
         let message = error.to_string();
-        if text.lines().any(is_setting) {
-            return message.trim_end().to_owned();
-        }
-
-        let position = first_line(&message);
-        format!("{position}; no line has the form `key = \"value\"`, so this may be the wrong file")
+        let mut lines = message.lines();
+        let ends = [lines.next(), lines.next_back()];
+        ends.into_iter().flatten().collect::<Vec<_>>().join(": ")
     })
 }
 
