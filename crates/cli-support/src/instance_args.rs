@@ -80,17 +80,24 @@ impl InstanceArgs {
         let names = Vec::from_iter(all.iter().map(|instance| instance.name.as_str())).join(", ");
 
         match (&self.name, all.as_slice()) {
-            (_, []) => Err(usage(format!("no {noun} is set up on this machine")).remedy_is(
-                "run this on the machine that hosts the instance, as root; --help lists the flags for files that are not in /etc/dta",
-            )),
+            (_, []) => Err(usage(format!("no {noun} is set up on this machine"))
+                .remedy_is(no_instance_remedy(&self.root))),
             (None, [only]) => Ok(only.clone()),
             (None, _) => {
-                let flags = Vec::from_iter(all.iter().map(|instance| format!("--instance {}", instance.name)));
-                Err(usage(format!("this machine has several {noun}s: {names}")).remedy_is(format!("pass {}", flags.join(" or "))))
+                let flags = Vec::from_iter(
+                    all.iter()
+                        .map(|instance| format!("--instance {}", instance.name)),
+                );
+                Err(usage(format!("this machine has several {noun}s: {names}"))
+                    .remedy_is(format!("pass {}", flags.join(" or "))))
             }
-            (Some(name), _) => all.into_iter().find(|instance| instance.name == *name).ok_or_else(|| {
-                usage(format!("no {noun} here is called {name}")).remedy_is(format!("name one of: {names}"))
-            }),
+            (Some(name), _) => all
+                .into_iter()
+                .find(|instance| instance.name == *name)
+                .ok_or_else(|| {
+                    usage(format!("no {noun} here is called {name}"))
+                        .remedy_is(format!("name one of: {names}"))
+                }),
         }
     }
 }
@@ -134,6 +141,14 @@ impl FromArgMatches for InstanceArgs {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// The remedy when a command finds no instance under `root`.
+pub fn no_instance_remedy(root: &Path) -> String {
+    if root == Path::new("/") {
+        return "run this on the machine that hosts the instance, as root; --help lists the flags for files that are not in /etc/dta".to_owned();
+    }
+    format!("check --root: none was found under {}", root.display())
 }
 
 /// Restricts the name, because it is used in paths, unit names and a token's label.

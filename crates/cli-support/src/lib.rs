@@ -31,7 +31,7 @@ pub mod terminal_io;
 pub use customer_config::{CUSTOMER_CONFIG_VARIABLE, customer_config};
 pub use instance_args::{
     ANY_INSTANCE_HELP, BY_PATH_HEADING, DTA_NAME_HELP, InstanceArgs, RootDirArgs, name_argument,
-    parse_instance_name, parse_unit_safe_path,
+    no_instance_remedy, parse_instance_name, parse_unit_safe_path,
 };
 pub use instance_layout::{
     INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,

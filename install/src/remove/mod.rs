@@ -23,7 +23,7 @@ use base::time::{Timestamp, unix_seconds};
 use base::{Error, Result};
 use cli_support::instance_files::{create_error, entries};
 use cli_support::terminal_io::{self, RequiredInput, print_line, print_wrapped};
-use cli_support::{Instance, RootDirArgs, output, parse_instance_name};
+use cli_support::{Instance, RootDirArgs, no_instance_remedy, output, parse_instance_name};
 use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
 
@@ -266,7 +266,7 @@ fn unknown_name_error(instance: &Instance) -> Error {
     let names = Vec::from_iter(all.iter().map(|other| other.name.as_str())).join(", ");
 
     let remedy = match all.is_empty() {
-        true => "run this on the machine that hosts the instance".to_owned(),
+        true => no_instance_remedy(&instance.root),
         false => format!("name one of: {names}"),
     };
     usage(format!("this machine has no files of {}", instance.name)).remedy_is(remedy)

@@ -71,7 +71,7 @@ fn check_settings(app: &RegisteredApp) -> Result {
     let quoted = addresses.find(|address| mistake.contains(&format!("{address:?} must be a full")));
     let remedy = match quoted.map(|address| with_scheme(address)) {
         Some(Some(url)) => format!("give the address as {url}"),
-        Some(None) => "give each address in full, such as https://wiki.example/callback".to_owned(),
+        Some(None) => "give the full address, without a wildcard and with special characters percent-encoded, such as https://wiki.example/callback".to_owned(),
         None => "see `dta app add --help` for what each setting needs".to_owned(),
     };
     Err(refused(mistake).remedy_is(remedy))

@@ -112,6 +112,10 @@ fn a_refused_address_comes_with_one_that_works() {
         assert_eq!(remedy.split_whitespace().last(), Some(advised));
         instance.run(&format!("app add {id} {flag} {advised}")).ok();
     }
+
+    let add = |path: &str| instance.run(&format!("app add f --redirect https://f.example/{path}"));
+    assert!(add("rückruf").failed(4).contains("percent-encoded"));
+    add("r%C3%BCckruf").ok();
 }
 
 #[test]

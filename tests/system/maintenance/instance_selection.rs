@@ -97,3 +97,14 @@ fn each_verb_finds_its_instance_by_name_and_never_guesses_among_several() {
     assert_output_contains(dta("backup").ok(), "var/backups/dta-login/shop");
     assert_eq!(json(dta("status --json"))["users"], 1);
 }
+
+#[test]
+fn a_mistyped_root_is_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("dmeo");
+    for command in ["lock east", "status", "user list", "remove east"] {
+        let output = crate::common::process::run(&format!("{command} --root {root:?}"), &[]);
+        let remedy = format!("check --root: none was found under {}", root.display());
+        assert_output_contains(output.failed(2), &remedy);
+    }
+}
