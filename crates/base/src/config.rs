@@ -17,7 +17,7 @@ pub enum ConfigParseError {
         /// All known keys, with commas between them.
         known: String,
     },
-    /// Not TOML, a key missing, or a wrong value. The message says where.
+    /// Not TOML, a key missing, or a wrong value.
     Invalid(String),
 }
 
@@ -48,7 +48,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ConfigParseError> {
             ConfigParseError::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
         }
         Some((key, known)) => ConfigParseError::unknown(key, &known),
-        // Without a known key, the file may be a passphrase that begins with `#`. So it is not quoted.
+        // A passphrase that begins with `#` parses as an empty table. The full error would quote it.
         None if table.is_empty() => ConfigParseError::Invalid(error.message().to_owned()),
         None => ConfigParseError::Invalid(error.to_string().trim_end().to_owned()),
     })

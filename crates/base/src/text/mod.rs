@@ -124,14 +124,16 @@ pub fn parse_or_tidy<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) ->
 }
 
 /// Parses `text` as `T`, a TOML table or document. The error has the position and the reason, but does not quote the
-/// line: a file that is not TOML may have been passed by mistake, and hold a share or a passphrase.
+/// line, because the file may be a share or a passphrase that was passed by mistake.
 pub fn parse_toml<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: T::Err| {
-        // The quotation stands between the first line and the last.
+        // The parser prints the position, then a snippet of the source, then the reason.
         let message = error.to_string();
         let mut lines = message.lines();
-        let ends = [lines.next(), lines.next_back()];
-        ends.into_iter().flatten().collect::<Vec<_>>().join(": ")
+        match (lines.next(), lines.next_back()) {
+            (Some(position), Some(reason)) => format!("{position}: {reason}"),
+            _ => message.trim_end().to_owned(),
+        }
     })
 }
 
