@@ -11,7 +11,7 @@ use crate::common::shell_commands::shell;
 use crate::reshares::reshare_faults::is_long_run;
 
 /// Each fixture's commit, its kind, and how many checks its script has for it.
-const FIXTURES: [(&str, &str, usize); 19] = [
+const FIXTURES: [(&str, &str, usize); 21] = [
     ("89ee70b", "", 11),
     ("d93f273", "", 11),
     ("d93f273", "-login", 13),
@@ -31,6 +31,8 @@ const FIXTURES: [(&str, &str, usize); 19] = [
     ("cd651b3", "-folders", 20),
     ("e58d71c", "", 21),
     ("e58d71c", "-folders", 26),
+    ("b27a60e", "", 21),
+    ("b27a60e", "-folders", 26),
 ];
 
 /// Another fixture has the same formats as each of these, so only the long run opens them.
