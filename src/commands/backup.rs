@@ -15,10 +15,11 @@ use state::{CustomerRegistry, CustomerStatus, MasterKeyLifecycle};
 use super::instance_args::{AnyInstanceArgs, SelectedInstance};
 use super::login;
 
-/// Back up a D-TA or a login service now, as the nightly timer does, and start the off-site backup.
+/// Back up a D-TA or a login service now, as the nightly timer does, and copy the backup off-site.
 ///
 /// The backup is written to the instance's backup folder. From a copy of that folder, `dta restore` can restore the
-/// instance on a new machine. A D-TA must be unlocked.
+/// instance on a new machine. A D-TA must be unlocked. If an off-site backup is configured, the command fails unless
+/// the copy succeeds.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -33,7 +34,7 @@ pub(crate) struct BackupArgs {
     /// there.
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
-    /// Copy this backup, and every later one, to a directory where another machine's disk is mounted. Needs rsync.
+    /// Copy this backup, and every later one, to a directory where another machine's disk is mounted.
     #[arg(long, value_name = "DIR")]
     copy_to: Option<PathBuf>,
     #[command(flatten)]
@@ -51,6 +52,8 @@ enum BackupCommand {
         file: PathBuf,
     },
     Copied(install::backup::BackupCopiedArgs),
+    #[command(hide = true)]
+    CopyFolder(install::backup::CopyFolderArgs),
     /// Start the local or off-site backup if it does not include the latest change. The package's timer runs this.
     #[command(
         hide = true,
@@ -90,6 +93,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         },
         (Some(BackupCommand::Inspect { file }), _) => inspect(file),
         (Some(BackupCommand::Copied(args)), _) => install::backup::run_copied(args),
+        (Some(BackupCommand::CopyFolder(args)), _) => install::backup::run_copy_folder(args),
         (Some(BackupCommand::CatchUp { instance }), _) => install::backup::catch_up(instance),
         (
             Some(BackupCommand::Folder {

@@ -142,7 +142,6 @@ for dta in east west; do
 
   if is_before 0.6.0; then follow "$dta" $TO_0_6 "After the upgrade of a D-TA"; fi
   if is_before 0.7.0 && [ -e "$work/$dta/etc/dta/$dta/copy-backup" ]; then
-    await says "$dta" "without checking it" dta doctor
     follow "$dta" $TO_0_7 "Check the copy's destination"
     step "$dta" systemctl start "dta-copy@$dta"
   fi

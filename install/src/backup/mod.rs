@@ -8,12 +8,15 @@ mod capture;
 mod catch_up;
 mod configuration;
 mod copy_program;
+mod destination;
 pub(crate) mod freshness;
+mod mirror;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
 pub(crate) mod restore_prerequisites;
 #[cfg(test)]
 pub(crate) mod testing;
+mod watchdog;
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -21,9 +24,8 @@ use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
 use auditor::MirrorOutcome;
-use base::error::{ErrorContext, conflict, failed, usage};
+use base::error::{ErrorContext, conflict, error_chain, failed, usage};
 use base::files::{self, FileVisibility, low_level};
-use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
@@ -32,9 +34,7 @@ use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{
-    Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
-};
+use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER};
 use login_server::verifier;
 use operator_protocol::holder::x25519;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
@@ -52,18 +52,21 @@ pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
 pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
+pub(crate) use self::copy_program::program_flaw;
 use self::freshness::{BackupFreshness, LiveStateSummary};
-pub use self::off_site::{BackupCopiedArgs, run_copied};
+pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
-use crate::steps;
 
 /// The file with the log's verifier key, both in the backup folder and in a D-TA's directory.
 pub(crate) const VKEY_FILE: &str = "authority.vkey";
+/// In a login service's folder: a random id, by which the login service recognises its off-site copy.
+pub(crate) const INSTANCE_ID_FILE: &str = "instance-id";
 /// In a D-TA's folder: the copy of its log. The archive of closed shards is in [`AUDIT_DIR`].
 const LOG_DIR: &str = "log";
 /// In a D-TA's folder: the logs that have ended.
 pub(crate) const OLD_LOGS_DIR: &str = "old-logs";
 pub(crate) const MAX_CONFIGURATION_LEN: u64 = 256 << 20;
+const COPY_FAILED: &str = "the backup is on this machine, but its off-site copy failed";
 
 /// Finds the instance that the command line names, and fails if it has no backup folder.
 fn find_instance_with_folder(args: &InstanceArgs) -> Result<(Instance, InstanceKind)> {
@@ -96,13 +99,12 @@ pub fn run_backup(
         }
         recovery_key::configure(&instance, file)?;
     }
-    if let Some(destination) = copy_to {
-        copy_program::install(&instance, kind, destination)?;
-    }
+    let copy = copy_to.map(|directory| copy_program::install(&instance, kind, directory));
+    let copy = copy.transpose()?;
 
     let BackupOutcome { set, left_out } = create(&instance, kind)?;
-    if let Some(destination) = copy_to {
-        report_first_copy(&instance, kind, destination)?;
+    if let Some(copy) = copy {
+        report_first_copy(&instance, kind, &copy)?;
     }
     if is_json() {
         return print_json(
@@ -117,26 +119,17 @@ pub fn run_backup(
     Ok(())
 }
 
-/// Fails unless the new `copy-backup` program has worked. Without systemd, says how to run it.
-fn report_first_copy(instance: &Instance, kind: InstanceKind, destination: &Path) -> Result {
-    let folder = instance.backup_folder(kind);
-    if off_site::unit(instance).is_none() {
-        let note = format!(
-            "systemd does not run the copy here. After each backup, run `{} {}`, and then `dta backup copied {}{}`.",
-            shell_quote(&instance.etc(OFFSITE_BACKUP_COMMAND)),
-            shell_quote(&folder),
-            instance.name,
-            instance.root_flag()
-        );
-        print_wrapped("note: ", &note);
-        return Ok(());
+/// Fails unless a backup that can be restored has reached `copy`.
+fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Result {
+    if !off_site::has_last_backup(&instance.backup_folder(kind)) {
+        let what = format!("no complete backup has reached {}", copy.display());
+        let remedy = match kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
+            true => recovery_key::setup_command(instance),
+            false => off_site::remedy(instance, kind),
+        };
+        return Err(failed(what).remedy_is(remedy));
     }
 
-    if !off_site::has_last_backup(&folder) {
-        let what = format!("no complete backup has reached {}", destination.display());
-        return Err(failed(what).remedy_is(off_site::remedy(instance, kind)));
-    }
-    let copy = destination.join(file_name(&real_path(&folder)));
     let done = format!(
         "It is copied to {}, as every later backup will be.",
         copy.display()
@@ -191,18 +184,26 @@ pub(crate) struct BackupOutcome {
     left_out: Vec<PathBuf>,
 }
 
-/// Adds a backup to the folder. Run by root, it then waits until the folder is copied off the machine.
+/// Adds a backup to the folder. If the instance has a `copy-backup` program, it then fails unless that backup is
+/// copied off-site and recorded. Under systemd, a caller other than root leaves the copy to the package's unit.
 pub(crate) fn create(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
     let outcome = add_set(instance, kind)?;
-
-    // The timer's job does not run as root, and its own unit starts the off-site copy.
-    if let Some(unit) = off_site::unit(instance).filter(|_| geteuid().is_root())
-        && steps::systemctl(&["start", &unit]).is_err()
-    {
-        let warning = format!("the off-site backup failed; see `journalctl -u {unit}`.");
-        print_wrapped("warning: ", &warning);
-    }
+    off_site::copy_now(instance, kind, &outcome.set).context(COPY_FAILED)?;
     Ok(outcome)
+}
+
+/// Like [`create`], but only warns if the copy fails. This is for a step that destroys nothing, and must be able to
+/// finish without the destination, such as a restore on a machine that has no mounts yet.
+pub(crate) fn create_and_try_copy(instance: &Instance, kind: InstanceKind) -> Result {
+    let outcome = add_set(instance, kind)?;
+    if let Err(error) = off_site::copy_now(instance, kind, &outcome.set) {
+        print_wrapped(
+            "warning: ",
+            &format!("{COPY_FAILED}: {}", error_chain(&error)),
+        );
+        print_wrapped("  try: ", error.remedy().unwrap_or_default());
+    }
+    Ok(())
 }
 
 fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
@@ -330,6 +331,14 @@ impl LoginKeys {
 }
 
 fn write_login(login: LoginKeys, set: &BackupSet, configuration: Result<ConfigBackup>) -> Result {
+    let id_file = set.state_file().with_file_name(INSTANCE_ID_FILE);
+    if !id_file.exists() {
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|error| failed(error.to_string()))?;
+        let line = hex::encode(id) + "\n";
+        files::create(&id_file, line.as_bytes(), FileVisibility::Public)?;
+    }
+
     verifier::back_up(&login.config, &set.state_file())?;
     let Some(recipient) = &login.recipient else {
         return Ok(());

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use audit::VerifierKey;
+use base::error::error_chain;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 use operator_protocol::log_names::verifier_for_all_nodes;
 use quorum::ManifestChain;
@@ -15,9 +16,9 @@ use server_support::process::run_blocking;
 use state::backup::MAX_BACKUP_LEN;
 use wire::address::IpRange;
 
-use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use super::{DISK_TIMEOUT, DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
-use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
+use crate::backup::{BackupSet, VKEY_FILE, off_site, program_flaw, recovery_key, unit_state};
 
 const MAX_BACKUP_AGE_HOURS: u64 = OVERDUE_AGE.as_secs() / 3_600;
 /// How much of its size limit a D-TA's backup may take before the doctor warns.
@@ -66,7 +67,7 @@ impl InstanceChecker<'_> {
         let (level, what, remedy) = folder.off_site_finding(instance, kind);
         self.record(level, DoctorTopic::Copy, what, remedy);
 
-        if let Some(flaw) = off_site::program_flaw(instance) {
+        if let Some(flaw) = program_flaw(instance) {
             let what = format!("{} {flaw}", instance.etc(OFFSITE_BACKUP_COMMAND).display());
             self.record(
                 FindingLevel::Warn,
@@ -275,12 +276,26 @@ impl BackupFolderStatus {
     fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
         if !off_site::is_set_up(instance, kind) {
             let what = "no off-site backup is configured";
-            let remedy = format!(
-                "mount another machine's disk, and run `dta backup {} --copy-to DIR{}`",
-                instance.name,
-                instance.root_flag()
+            return (
+                FindingLevel::Next,
+                what.to_owned(),
+                off_site::setup_remedy(instance),
             );
-            return (FindingLevel::Next, what.to_owned(), remedy);
+        }
+
+        // The stamp shows only that the destination had the backup once.
+        if self.last_copy.is_some()
+            && let Err(error) = off_site::verify_recorded_copy(instance, kind, DISK_TIMEOUT)
+        {
+            let what = format!(
+                "cannot read the off-site backup back: {}",
+                error_chain(&error)
+            );
+            return (
+                FindingLevel::Fail,
+                what,
+                error.remedy().unwrap_or_default().to_owned(),
+            );
         }
 
         let remedy = match self.last_backup {

@@ -150,7 +150,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         .age(&instance.backup_folder(InstanceKind::Dta))
         .is_none()
     {
-        backup::create(&instance, InstanceKind::Dta)?;
+        backup::create_and_try_copy(&instance, InstanceKind::Dta)?;
     }
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
     init.print_summary()

@@ -70,5 +70,5 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
     }
 
     terminal_io::print_line("This D-TA has its threshold share.");
-    backup::create(&instance, InstanceKind::Dta).map(drop)
+    backup::create_and_try_copy(&instance, InstanceKind::Dta)
 }

@@ -160,7 +160,7 @@ pub(super) fn change(
         )?;
 
         // Earlier copies of the database open only with the old keys.
-        backup::create(instance, InstanceKind::Login)?;
+        backup::create_and_try_copy(instance, InstanceKind::Login)?;
         key_set::delete_old(instance)?;
         terminal_io::print_line("The old private keys were deleted. They remain in that backup.");
     }
@@ -174,7 +174,7 @@ pub(super) fn change(
     if let Some(threshold) = agreed.threshold.filter(|_| !agreed.is_finished) {
         if change.load_pins()?.together.group().is_none() {
             // The split may wait for holders for days.
-            backup::create(instance, InstanceKind::Login)?;
+            backup::create_and_try_copy(instance, InstanceKind::Login)?;
             print_next_steps(&config, &agreed)?;
             change.split(&[], &[], threshold)?;
         }
@@ -187,7 +187,7 @@ pub(super) fn change(
     key_change.save(instance)?;
 
     if !backup::is_current(instance, InstanceKind::Login) {
-        backup::create(instance, InstanceKind::Login)?;
+        backup::create_and_try_copy(instance, InstanceKind::Login)?;
     }
     print_summary(instance, &config, &agreed)?;
     change.ensure_off_site_backup()

@@ -172,7 +172,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         .age(&instance.backup_folder(InstanceKind::Login))
         .is_none()
     {
-        backup::create(&instance, InstanceKind::Login)?;
+        backup::create_and_try_copy(&instance, InstanceKind::Login)?;
     }
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 

@@ -145,8 +145,10 @@ fn find_named_set(folder: &Path, file: &Path) -> Result<BackupSet> {
 /// The folder's newest backup. Never silently skips a newer one that is incomplete.
 fn find_newest_set(folder: &Path) -> Result<BackupSet> {
     let mut all = BackupSet::list(folder);
-    // A copy that was interrupted may have the stamp, but not its backup.
     let stamped = BackupSet::from_stamp(BackupStampFile::LastBackup, folder);
+    // An interrupted copy may have left a configuration whose state has not arrived, and which no stamp names yet.
+    all.retain(|set| set.state_file().exists() || stamped.as_ref().is_none_or(|last| set <= last));
+    // Another tool may have copied the stamp before its backup.
     all.extend(stamped.filter(|set| all.last().is_some_and(|last| set > last)));
 
     let Some(newest) = all.pop() else {

@@ -32,7 +32,7 @@ use cli_support::confirmation::confirm;
 use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER};
 use server_support::backup_stamps::BackupStampFile;
 use tempfile::TempDir;
 
@@ -48,6 +48,9 @@ use crate::steps;
 
 /// This file is in the backup folder while a restore copies backups into it.
 const COPY_IN_PROGRESS_FILE: &str = ".arriving";
+/// The name that `copy-backup` gets below another root, so that a practice restore never writes to the real off-site
+/// backup.
+const DISABLED_COPY_PROGRAM: &str = "copy-backup.disabled";
 /// The file `restoring` ends with this line if the instance's configuration was there before the restore.
 const WAS_SET_UP: &str = "\nwas set up";
 
@@ -132,6 +135,14 @@ impl<'a> InstanceRestore<'a> {
             rewrites
                 .prefixes
                 .insert(0, (old, new.display().to_string()));
+        }
+
+        if is_below_another_root {
+            for entry in &mut configuration.files {
+                if instance.root.join(&entry.path) == instance.etc(OFFSITE_BACKUP_COMMAND) {
+                    entry.path.set_file_name(DISABLED_COPY_PROGRAM);
+                }
+            }
         }
 
         Ok(Self {
@@ -346,6 +357,15 @@ impl<'a> InstanceRestore<'a> {
             print_wrapped("note: ", &format!("{from:?} is restored as {to}."));
         }
 
+        let mut files = self.configuration.files.iter();
+        if files.any(|entry| entry.path.ends_with(DISABLED_COPY_PROGRAM)) {
+            let note = format!(
+                "{OFFSITE_BACKUP_COMMAND} is restored as {DISABLED_COPY_PROGRAM}, because this may be a practice \
+                 restore. If it is not, rename that file afterwards, or run `dta backup --copy-to DIR`."
+            );
+            print_wrapped("note: ", &note);
+        }
+
         let differing = self.differing_files().join(", ");
         if !differing.is_empty() {
             let fate = if self.is_second_attempt() {
@@ -501,7 +521,7 @@ impl<'a> InstanceRestore<'a> {
 
     /// Makes the first backup on this machine, and ends the restore.
     fn finish(&self) -> Result {
-        backup::create(&self.instance, self.source.kind)?;
+        backup::create_and_try_copy(&self.instance, self.source.kind)?;
         steps::run_doctor(&self.instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
         self.remove_marker()
     }

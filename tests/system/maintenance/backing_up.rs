@@ -26,7 +26,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
 
     let added = add_customer(&east, "acme");
     assert_output_contains(&added.stderr, "The backup is in");
-    assert_output_contains(&added.stderr, "and run `dta backup copied east");
+    assert_output_contains(&added.stderr, "run `dta backup east");
     assert_eq!(json(added)["name"], "acme");
     assert_output_contains(
         east.findings("copy"),
@@ -130,7 +130,7 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
     )).ok();
     assert_eq!(sets(&east), 101);
 
-    east.sh(&format!("rm -r {FOLDER}; dta backup")).ok();
+    east.sh(&format!("rm -r {FOLDER}; dta backup")).failed(1);
     assert_output_contains(east.try_copy().failed(4), "rename the off-site folder");
     east.sh("mv ../away/east ../away/east-before").ok();
     copy_and_note();
@@ -145,42 +145,6 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
         east.findings("copy"),
         "copy-backup deletes files from the off-site backup",
     );
-}
-
-#[test]
-fn copy_to_writes_a_program_that_the_doctor_accepts_and_overwrites_no_other() {
-    let world = TestDeployment::new();
-    let east = world.dta("east");
-    let copy_to = |directory: &str| east.sh(&format!("dta backup --root . --copy-to {directory}"));
-    let program = east.root.join("etc/dta/east/copy-backup");
-
-    assert_output_contains(copy_to("vault:/srv").failed(2), "is not a directory");
-    assert_output_contains(copy_to("..").failed(4), "this machine's own file system");
-    assert!(!program.exists());
-
-    // Where only memory can play the other machine's disk, its refusal is all that there is to see.
-    let away = world.path().join("away").canonicalize().unwrap();
-    if away.starts_with("/dev/shm") {
-        assert_output_contains(copy_to("../away").failed(4), "this machine's memory");
-        return;
-    }
-
-    let odd = r#""../away/it's \$HOME""#;
-    east.sh(&format!("mkdir {odd}")).ok();
-    for _ in 0..2 {
-        assert_output_contains(copy_to(odd).ok(), "systemd does not run the copy here");
-    }
-    east.sh(&format!(
-        "PATH={:?}:$PATH etc/dta/east/copy-backup {FOLDER}; dta backup copied --root .
-         dta restore {odd}/east --check",
-        Path::new(&dta()).parent().unwrap()
-    ))
-    .ok();
-    assert_eq!(east.upkeep(), ["ok", "ok"]);
-
-    let before = fs::read(&program).unwrap();
-    assert_output_contains(copy_to("../away").failed(6), "does something else");
-    assert_eq!(fs::read(&program).unwrap(), before);
 }
 
 #[test]
@@ -471,23 +435,6 @@ fn only_a_drilled_recovery_quorum_stands_in_for_the_seal_key_and_the_pin() {
         east.findings("kept"),
         "ok: the unlock holders and the recovery quorum have passed a drill",
     );
-}
-
-#[test]
-fn the_package_repeats_a_copy_that_a_backup_has_overtaken() {
-    let world = TestDeployment::new();
-    let east = world.machine("east", "east");
-    let chore = include_str!("../../../packaging/chore");
-    let chore = chore.replace("/var/", "var/").replace("/etc/", "etc/");
-    fs::write(east.root.join("chore"), chore).unwrap();
-
-    // The folder is a link, and the first copy fails because a backup changes the folder.
-    let printed = east.sh(r#"mkdir -p disk var/backups/dta etc/dta/east; ln -s "$PWD/disk" var/backups/dta/east; echo first >disk/last-backup
-        printf '#!/bin/sh\nbasename $1; grep -q second $1/last-backup || ! echo second >$1/last-backup' >etc/dta/east/copy-backup
-        chmod +x etc/dta/east/copy-backup; RUNTIME_DIRECTORY=. sh chore copy east; cat began-with"#);
-    assert_eq!(printed.ok(), "disk\ndisk\nsecond");
-    east.sh("echo '; exit 23' >>etc/dta/east/copy-backup; sh chore copy east")
-        .failed(23);
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod forged_logins;
 mod group_growth;
 mod instance_selection;
 mod network;
+mod off_site;
 mod recovering;
 mod rekeying;
 mod removing;
@@ -213,7 +214,7 @@ impl DeployedMachine {
         fs::remove_dir_all(&self.root).unwrap();
     }
 
-    /// Copies the backup folder to `../away`, as the package's unit would with the program that the manual of 0.8.0 taught.
+    /// Copies the backup folder to `../away`, with a program of the operator's own, which each later backup runs too.
     fn copy(&self) {
         self.begin_copy();
         self.end_copy();
@@ -226,7 +227,7 @@ impl DeployedMachine {
     fn try_copy(&self) -> CommandOutput {
         let name = &self.name;
         self.sh(&format!(
-            r#"printf '%s\n' '#!/bin/sh' 'sh ../dta.sh backup copied {name} --root . --check ../away || exit' \
+            r#"printf '%s\n' '#!/bin/sh' "cd '$PWD'" 'sh ../dta.sh backup copied {name} --root . --check ../away || exit' \
                'exec rsync -rtH --delete-after --backup --backup-dir="replaced/$(date +%FT%H%M%S.%N)" "$1" ../away' |
                install -m 755 /dev/stdin etc/dta/{name}/copy-backup
              cp var/backups/*/{name}/last-backup began-with; etc/dta/{name}/copy-backup var/backups/*/{name}"#

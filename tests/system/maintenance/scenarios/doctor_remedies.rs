@@ -66,7 +66,7 @@ impl LossScenario {
             self.run("rm ../full");
             // A change saves the wait for the authority's next try.
             self.add_customer();
-        } else if topic == "copy" && (asks("--copy-to") || asks("dta backup copied")) {
+        } else if topic == "copy" && (asks("--copy-to") || asks("`dta backup ")) {
             self.copy_folder();
         } else if remedy.starts_with("dta backup east") {
             self.run(remedy);

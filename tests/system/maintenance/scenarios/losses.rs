@@ -152,7 +152,7 @@ impl LossScenario {
         // A backup is named by its second, and no real machine goes back within one.
         let is_later = "[ $(date +%s) -gt $(stat -c %Y ../away/east/last-backup) ]";
         wait_for("another second", || self.east.sh(is_later).code == 0);
-        self.run("dta backup");
+        assert_output_contains(self.east.sh("dta backup").failed(1), "off-site copy failed");
         let refusal = self.east.try_copy().failed(4);
 
         self.east.servers.clear();

@@ -1,0 +1,261 @@
+//! The copy that `dta backup` makes, reads back and records.
+
+use super::*;
+
+const FOLDER: &str = "var/backups/dta/east";
+const COPY: &str = "../away/east";
+
+/// A D-TA that copies to `../away`. `None` where only memory can play the other machine's disk, which is refused.
+fn copying_dta(world: &TestDeployment) -> Option<DeployedMachine> {
+    let east = world.dta("east");
+    let copied = east.sh("dta backup --root . --copy-to ../away");
+
+    let away = world.path().join("away").canonicalize().unwrap();
+    if away.starts_with("/dev/shm") {
+        assert_output_contains(copied.failed(4), "this machine's memory");
+        return None;
+    }
+    assert_output_contains(copied.ok(), "as every later backup will be");
+    Some(east)
+}
+
+fn assert_copied(east: &DeployedMachine) {
+    east.sh(&format!(
+        "diff -r -x last-copy {FOLDER}/ {COPY}; cmp {FOLDER}/last-backup {FOLDER}/last-copy"
+    ))
+    .ok();
+    assert_eq!(east.upkeep(), ["ok", "ok"]);
+}
+
+fn write_program(east: &DeployedMachine, text: &str) {
+    let program = "etc/dta/east/copy-backup";
+    fs::write(east.root.join(program), format!("#!/bin/sh\n{text}\n")).unwrap();
+    east.sh(&format!("chmod +x {program}")).ok();
+}
+
+#[test]
+fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    let copy_to = |directory: &str| east.sh(&format!("dta backup --root . --copy-to {directory}"));
+    assert_copied(&east);
+
+    let odd = r#""../away/it's \$HOME""#;
+    east.sh(&format!("mkdir {odd}")).ok();
+    assert_output_contains(copy_to(odd).failed(6), "does something else");
+
+    east.sh("rm etc/dta/east/copy-backup").ok();
+    assert_output_contains(copy_to("vault:/srv").failed(2), "is not a directory");
+    assert_output_contains(copy_to("..").failed(4), "this machine's own file system");
+    assert!(!east.root.join("etc/dta/east/copy-backup").exists());
+
+    copy_to(odd).ok();
+    copy_to(odd).ok();
+    east.sh(&format!(
+        "rm {odd}/east/nightly-*; PATH={:?}:$PATH etc/dta/east/copy-backup {FOLDER}/; dta backup copied --root .",
+        Path::new(&dta()).parent().unwrap()
+    ))
+    .ok();
+    assert_eq!(east.upkeep(), ["ok", "ok"]);
+}
+
+#[test]
+fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
+        .ok();
+
+    for (file, is_restored_from) in [
+        ("*.backup", true),
+        ("authority.vkey", false),
+        ("log/checkpoint", false),
+    ] {
+        east.sh(&format!(
+            "file=$(ls {COPY}/{file} | tail -n 1); touch -r $file time
+             printf XXXX | dd of=$file bs=1 seek=20 conv=notrunc; touch -r time $file; cp $file damaged"
+        ))
+        .ok();
+        assert_output_contains(
+            east.sh("dta backup copied --root .").failed(4),
+            "differs from the original",
+        );
+        if is_restored_from {
+            assert_output_contains(
+                east.findings("copy"),
+                "fail: cannot read the off-site backup back",
+            );
+        }
+
+        east.sh("dta backup").ok();
+        assert_copied(&east);
+        east.sh("find ../away/replaced -type f -exec cmp -s damaged {} ';' -print | grep .")
+            .ok();
+    }
+}
+
+#[test]
+fn a_missing_mount_fails_the_backup_and_the_doctor() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+
+    // The directory below the mount is on a disk that has neither the root nor the backup folder.
+    east.sh(&format!(
+        "mv {COPY} unmounted; cp {FOLDER}/last-copy recorded"
+    ))
+    .ok();
+    assert_output_contains(
+        east.findings("copy"),
+        "fail: cannot read the off-site backup back",
+    );
+    for command in [
+        "dta backup",
+        "dta backup copied --root .",
+        "dta backup copied --root . --check ../away",
+    ] {
+        assert_output_contains(east.sh(command).failed(4), "try: mount its disk");
+    }
+    east.sh(&format!(
+        "cmp {FOLDER}/last-copy recorded; [ ! -e {COPY} ]; mv unmounted {COPY}; dta backup"
+    ))
+    .ok();
+    assert_copied(&east);
+}
+
+#[test]
+fn another_d_ta_of_the_same_name_does_not_take_the_copy_over() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    let other_world = TestDeployment::new();
+    let staging = copying_dta(&other_world).unwrap();
+    let away = world.path().join("away").canonicalize().unwrap();
+
+    // The program of release 0.9.0.
+    let rsync = r#"exec rsync -rtH --delete-after --backup --backup-dir="replaced/$(date +%FT%H%M%S.%N)" "$1""#;
+    let program = format!(
+        "dta backup copied east --check {0} || exit\n{rsync} {0}",
+        away.display()
+    );
+    write_program(&staging, &program);
+    for command in ["", "--copy-to", "copied --check"] {
+        let directory = if command.is_empty() {
+            ""
+        } else {
+            away.to_str().unwrap()
+        };
+        let refusal = staging
+            .sh(&format!("dta backup {command} {directory} --root ."))
+            .failed(4);
+        assert_output_contains(refusal, "contains the backups of another D-TA");
+    }
+    assert_output_contains(staging.findings("copy"), "another D-TA");
+    assert_copied(&east);
+
+    write_program(&east, &program);
+    east.sh("dta backup").ok();
+    assert_copied(&east);
+}
+
+#[test]
+fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(&format!(
+        "cp -a {COPY} before; cp {FOLDER}/last-copy recorded"
+    ))
+    .ok();
+
+    // One copy fails at the last file that it reads, and the other when it keeps what it would replace.
+    for obstacle in [
+        format!("{FOLDER}/unreadable"),
+        "../away/replaced".to_owned(),
+    ] {
+        let refusal = east
+            .sh(&format!("rm -rf {obstacle}; mkfifo {obstacle}; dta backup"))
+            .failed(1);
+        assert_output_contains(refusal, "its off-site copy failed");
+        east.sh(&format!(
+            "rm {obstacle}; diff -r before {COPY}; cmp {FOLDER}/last-copy recorded"
+        ))
+        .ok();
+    }
+
+    east.sh(&format!(
+        "truncate -s -1 $(ls {FOLDER}/*.backup | tail -n 1)"
+    ))
+    .ok();
+    assert_output_contains(
+        east.sh("dta backup copy-folder --root .").failed(4),
+        "differs from the original",
+    );
+    east.sh(&format!("diff -r before {COPY}")).ok();
+}
+
+#[test]
+fn the_operators_program_counts_only_if_it_succeeds_and_no_backup_overtakes_it() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
+        .ok();
+
+    write_program(&east, "exit 23");
+    assert_output_contains(
+        east.sh("dta backup").failed(1),
+        "copy-backup has failed (exit status: 23)",
+    );
+    assert!(!east.root.join("disk/last-copy").exists());
+
+    write_program(&east, "echo copying; basename $1 >>runs");
+    assert!(json(east.sh("dta backup --json"))["backup"].is_string());
+    assert_eq!(east.upkeep(), ["ok", "ok"]);
+
+    // The package's unit meets a backup during its first attempt.
+    write_program(
+        &east,
+        "basename $1 >>runs; [ ! -e earlier ] || { mv earlier $1/last-backup; exit 1; }",
+    );
+    fs::write(
+        east.root.join("chore"),
+        include_str!("../../../packaging/chore"),
+    )
+    .unwrap();
+    let printed = east.sh(
+        r#"sed 's/nightly-2/nightly-1/' disk/last-backup >earlier; mkdir bin
+           printf '#!/bin/sh\nexec %s "$@" --root .' "$0" >bin/dta; chmod +x bin/dta
+           PATH=$PWD/bin:$PATH RUNTIME_DIRECTORY=. sh chore copy east; cmp began-with disk/last-backup; cat runs"#,
+    );
+    assert_eq!(printed.ok(), "disk\ndisk\ndisk\n");
+}
+
+#[test]
+fn a_restore_below_another_root_never_writes_to_the_off_site_backup() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(&format!("cp -a {COPY} ../before")).ok();
+    east.lose();
+
+    let (mut practice, restore) = restoring::replacement(&world, "practice", "east");
+    assert_output_contains(
+        practice.sh(&restore).failed(WAITING),
+        "copy-backup.disabled",
+    );
+    practice.start();
+    practice
+        .sh(&format!("{restore}; dta backup; diff -r ../before {COPY}"))
+        .ok();
+
+    practice.sh("dta backup --copy-to ../away").ok();
+    assert_copied(&practice);
+}
