@@ -41,7 +41,7 @@ impl Destination {
         Self {
             instance: instance.clone(),
             kind,
-            directory: std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned()),
+            directory: directory.to_owned(),
         }
     }
 
