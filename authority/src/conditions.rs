@@ -20,6 +20,7 @@ pub(crate) enum ConditionSource {
     TileRead,
     ShardRotation,
     ProxyAcks,
+    KeyRetention,
 }
 
 /// The conditions that hold right now.

@@ -5,6 +5,7 @@
 //! blocking thread.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
@@ -101,6 +102,8 @@ pub(crate) struct ControllerState {
     pub(crate) newest_key: Option<quorum::Name>,
     /// Spare HSMs that an operator has declared gone while the HSM in use had no seal key.
     pub(crate) dead_spares: Vec<quorum::HsmKey>,
+    /// The socket that the operator named for the last removed HSM, whose keys may have to wait for a backup.
+    pub(crate) removed_hsm_socket: Option<PathBuf>,
     /// An open drill, or a backup that was uploaded for a drill.
     pub(crate) drills: DrillState,
     /// Each customer's split, until that split has given this D-TA a threshold share.
@@ -130,6 +133,7 @@ impl Controller {
                 next_retirement: Some(Instant::now()),
                 newest_key: None,
                 dead_spares: Vec::new(),
+                removed_hsm_socket: None,
                 drills: DrillState::default(),
                 splits: BTreeMap::new(),
             }),
@@ -272,7 +276,7 @@ impl Controller {
             | OperatorOp::ReshareConfirm { .. }
             | OperatorOp::ReshareConfirmDomain { .. }
             | OperatorOp::ReshareWaive { .. }
-            | OperatorOp::ReshareCommit {}
+            | OperatorOp::ReshareCommit { .. }
             | OperatorOp::ReshareAbort {}) => self.reshare(&mut controller, op, operator),
             op @ (OperatorOp::DrillLoad { .. }
             | OperatorOp::DrillOpen { .. }
@@ -280,6 +284,14 @@ impl Controller {
             | OperatorOp::DrillShare { .. }
             | OperatorOp::DrillClose {}
             | OperatorOp::DrillRecord { .. }) => self.drill(&mut controller, op),
+            OperatorOp::OffSiteCheck {} => self
+                .check_off_site_backup(&controller.state)
+                .map(OperatorReplyBody::from),
+            OperatorOp::SealKeysRetire {
+                without_off_site_backup,
+            } => self
+                .retire_keys_now(&mut controller, without_off_site_backup)
+                .map(OperatorReplyBody::from),
             OperatorOp::Backup {} => self
                 .backup(&mut controller, operator)
                 .map(OperatorReplyBody::from),
@@ -293,7 +305,7 @@ impl Controller {
             | OperatorOp::HsmOpen { .. }
             | OperatorOp::HsmGet {}
             | OperatorOp::HsmSign { .. }
-            | OperatorOp::HsmCommit {}
+            | OperatorOp::HsmCommit { .. }
             | OperatorOp::HsmPapers {}
             | OperatorOp::HsmFinish { .. }
             | OperatorOp::HsmGone { .. }

@@ -32,6 +32,9 @@ use crate::unlock::phase::AuthorityPhase;
 /// How long a clock report stays valid. A proxy reports the customers' time every second while it has an estimate.
 const CLOCK_REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
+/// How long an operator's wish for an off-site copy lasts. The timer that makes the copy looks every minute.
+const COPY_REQUEST_LIFETIME: Duration = Duration::from_secs(90);
+
 /// The state that the controller last published.
 #[derive(Clone, Debug)]
 struct PublishedPhase {
@@ -61,6 +64,8 @@ pub(crate) struct StatusTracker {
     /// When the last backup was created, in Unix seconds.
     last_backup: Mutex<Option<u64>>,
     state_digest: Mutex<Option<base::Hash>>,
+    /// When an operator last found the off-site backup too old for a change.
+    copy_requested: Mutex<Option<Instant>>,
     /// How far a clock of this D-TA is ahead of the customers' clocks, and when a proxy reported it.
     clock_difference: Mutex<Option<(i64, Instant)>>,
 }
@@ -129,6 +134,7 @@ impl StatusTracker {
             hsm_checkpoint: Mutex::default(),
             last_backup: Mutex::default(),
             state_digest: Mutex::default(),
+            copy_requested: Mutex::default(),
             clock_difference: Mutex::default(),
             log,
             max_unsigned: Mutex::new(max_unsigned),
@@ -166,6 +172,12 @@ impl StatusTracker {
     /// Records a newly logged event about HSMs or their keys.
     pub(crate) fn record_key_event(&self, event: &AuditEvent) {
         lock(&self.keys).record_event(event);
+
+        if self.conditions.is_degraded(ConditionSource::KeyRetention)
+            && self.keys_pending_destruction().is_empty()
+        {
+            self.conditions.record(ConditionSource::KeyRetention, None);
+        }
     }
 
     /// Records why destruction failed on an HSM, or `None` on success. Returns whether the reason changed.
@@ -233,6 +245,11 @@ impl StatusTracker {
 
     pub(crate) fn record_backup(&self, time: Option<u64>) {
         *lock(&self.last_backup) = time;
+    }
+
+    /// Asks the timer for an off-site copy, on behalf of an operator who may not start one, or withdraws that request.
+    pub(crate) fn request_off_site_copy(&self, is_wanted: bool) {
+        *lock(&self.copy_requested) = is_wanted.then(Instant::now);
     }
 
     /// Records the state digest. A state that cannot be read has none, so that no backup passes for current.
@@ -348,6 +365,8 @@ impl StatusTracker {
                 .filter(|ahead| ahead.unsigned_abs() > SKEW_SECONDS),
             last_backup: *lock(&self.last_backup),
             fingerprint: self.state_digest(),
+            awaits_off_site_backup: lock(&self.copy_requested)
+                .is_some_and(|asked| asked.elapsed() < COPY_REQUEST_LIFETIME),
             drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrillReport { session, accepted }),
             owed: lock(&self.keys).report(&chain),

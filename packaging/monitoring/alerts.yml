@@ -196,7 +196,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "An old seal key has not been destroyed yet."
-          remedy: "Connect the HSM that dta status lists."
+          remedy: "Fix the off-site backup, or connect the HSM that dta status lists."
 
       - alert: DtaSplitUnfinished
         expr: dta_split_unfinished_seconds > 7 * 86400

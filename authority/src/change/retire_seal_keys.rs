@@ -4,7 +4,7 @@
 //! Each token is verified as a [`VerifiedToken`] first, so a machine that does not own it destroys nothing. Every step can be
 //! repeated. The token records the key of an unfinished reshare (see [`state::PendingSealKeyObject`]). A key stays pending
 //! destruction (see [`super::pending_destruction`]) until its destruction is verified and logged. Unreachable HSMs are
-//! retried.
+//! retried, and so are keys that [the off-site backup still needs](super::off_site_backup).
 
 use std::time::Instant;
 
@@ -82,7 +82,11 @@ impl Controller {
         }
 
         match in_use {
-            Ok(_) => self.retire_removed(&self.shared.other_hsms, &controller.state, retired),
+            Ok(_) => {
+                let socket = controller.removed_hsm_socket.as_deref();
+                let hsms = self.shared.other_hsms.with_socket(socket);
+                self.retire_removed(&hsms, &controller.state, retired);
+            }
             Err(problem) => retired.failures = vec![problem],
         }
     }
@@ -123,7 +127,7 @@ impl Controller {
         if status.record_destruction_failure(hsm.as_str(), reason) {
             match reason {
                 Some(reason) => {
-                    tracing::warn!(%hsm, reason, "cannot destroy seal keys on an HSM until it is reachable")
+                    tracing::warn!(%hsm, reason, "cannot destroy seal keys on an HSM yet")
                 }
                 None => tracing::info!(%hsm, "an HSM is reachable again"),
             }
@@ -162,11 +166,16 @@ impl Controller {
             advanced?;
             let to_destroy = self.shared.status.keys_pending_destruction();
             for key in superseded_keys(state.chain(), current) {
-                // A pending key may be gone already, if a crash came before its entry was signed. It must still be
-                // logged.
-                if to_destroy.iter().any(|member| member.key == *key)
-                    || token.has_seal_key(&key.key_label)?
-                {
+                let is_pending = to_destroy.iter().any(|member| member.key == *key);
+                let exists = token.has_seal_key(&key.key_label)?;
+                if is_pending && exists {
+                    // The note below stays too. It lets a machine that is restored to the old epoch destroy the new key.
+                    self.ensure_retired_keys_unneeded(state)?;
+                }
+
+                // A pending key is gone already after a crash before its entry was signed, or after a restore of the
+                // backup that released it. It must still be logged.
+                if is_pending || exists {
                     retire(&key.key_label, SUPERSEDED)?;
                 }
             }
@@ -203,6 +212,9 @@ impl Controller {
         retired: &mut KeyRetirementOutcome,
     ) -> Result<(), Problem> {
         let label = &member.key.key_label;
+        if token.has_seal_key(label)? {
+            self.ensure_retired_keys_unneeded(state)?;
+        }
         token.destroy(label, state)?;
         self.log(key_destroyed_event(&member.key.hsm, label, "removed"))?;
 

@@ -338,7 +338,10 @@ impl AuthorityRig {
     /// Adds or removes the spare.
     pub(crate) fn change_hsms(&self, change: HsmChangeKind) {
         self.sign_hsm_change(change);
-        self.perform(OperatorOp::HsmCommit {}).unwrap();
+        self.perform(OperatorOp::HsmCommit {
+            without_off_site_backup: true,
+        })
+        .unwrap();
     }
 
     /// The operation that opens a reshare to the same holders.
@@ -393,7 +396,9 @@ impl AuthorityRig {
 
     pub(crate) fn reshare(&self) -> ReshareCommitReply {
         self.sign_reshare();
-        self.perform_ok(OperatorOp::ReshareCommit {})
+        self.perform_ok(OperatorOp::ReshareCommit {
+            without_off_site_backup: true,
+        })
     }
 }
 

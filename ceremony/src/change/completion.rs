@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result};
-use cli_support::operator_client::verify_chain;
+use cli_support::operator_client::{OperatorSocketArgs, verify_chain};
 use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
 use operator_protocol::operator::ChangeCommitReply;
-use quorum::ManifestChain;
+use quorum::{Manifest, ManifestChain};
 
 use super::driver::ChangeCeremony;
+use super::off_site_backup::{CommitClearance, KeyRetirement, OffSiteArgs};
 use super::outputs::{self, create_directory};
 use crate::cli::current_set_plan;
 
@@ -23,6 +24,27 @@ pub(super) struct ChangeCommitter<'a, C: ChangeCeremony> {
 pub(super) struct VerifiedCommit<Transcript> {
     pub(super) chain: ManifestChain,
     pub(super) reply: ChangeCommitReply<Transcript>,
+}
+
+impl<Transcript> VerifiedCommit<Transcript> {
+    /// Takes the change off-site and has the seal keys of `before` destroyed, unless the commit has done the latter.
+    pub(super) fn retire_keys(
+        &self,
+        before: &Manifest,
+        off_site: OffSiteArgs,
+        socket: &OperatorSocketArgs,
+    ) -> KeyRetirement {
+        let after = self.chain.current();
+        if self.reply.awaits_off_site_backup {
+            return off_site.retire_keys(socket, before, after);
+        }
+        KeyRetirement::new(
+            before,
+            after,
+            self.reply.destroyed.clone(),
+            self.reply.unfinished.clone(),
+        )
+    }
 }
 
 impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
@@ -42,10 +64,13 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
         })
     }
 
-    pub(super) fn commit(&self) -> Result<VerifiedCommit<C::Transcript>> {
+    pub(super) fn commit(
+        &self,
+        clearance: CommitClearance,
+    ) -> Result<VerifiedCommit<C::Transcript>> {
         let unsure = self.change.lost_reply_remedy(self.request, &self.plan);
-        let reply: ChangeCommitReply<_> =
-            self.change.socket().commit(C::OPERATIONS.commit, unsure)?;
+        let op = (C::OPERATIONS.commit)(clearance.is_waived);
+        let reply: ChangeCommitReply<_> = self.change.socket().commit(op, unsure)?;
 
         let chain = verify_chain(reply.papers.chain.clone())?;
         let wanted = &self.request.proposal.proposal.manifest;

@@ -74,7 +74,8 @@ pub(super) trait ChangeCeremony {
 /// The operations of the operator socket that differ between the kinds of change.
 pub(super) struct ChangeOperations {
     pub(super) get: OperatorOp,
-    pub(super) commit: OperatorOp,
+    /// Takes `without_off_site_backup`.
+    pub(super) commit: fn(bool) -> OperatorOp,
     pub(super) documents: OperatorOp,
     pub(super) abort: OperatorOp,
 }

@@ -3,6 +3,7 @@
 mod completion;
 mod driver;
 pub mod hsms;
+pub mod off_site_backup;
 pub(crate) mod outputs;
 mod progress_display;
 pub mod reshare;

@@ -12,7 +12,7 @@ use server_support::file_ownership::ChownOnDrop;
 
 use super::{
     AuditLogSurvival, LaterChangesPolicy, MOVE_CHECKPOINT_FILES, RestoreInputs, RestoreReport,
-    steps,
+    UndoneChange, steps,
 };
 use crate::cli::STATE_ENTRIES;
 use crate::cli::backup::read_backup;
@@ -23,7 +23,7 @@ use crate::terminal::screens;
 /// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock shares remain.
 ///
 /// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. To restore a backup that
-/// predates a reshare, the HSM must also be in its state from before that reshare.
+/// predates a reshare, the HSM must still have the backup's seal key.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("log").required(true),
@@ -63,7 +63,7 @@ pub struct RestoreStateArgs {
     /// directory still exists.
     #[arg(long, value_name = "DIR")]
     anchor_dir: Option<PathBuf>,
-    /// Discard the changes that were made after the backup, even a change of HSMs.
+    /// Discard the changes that were made after the backup, even a change of HSMs, or a reshare that never got off-site.
     #[arg(long)]
     accept_older: bool,
 }
@@ -117,7 +117,15 @@ pub(crate) fn run(args: RestoreStateArgs) -> Result {
 }
 
 fn print_report(args: &RestoreStateArgs, restored: &RestoreReport) -> Result {
-    if restored.undoes_hsm_change {
+    if let Some(UndoneChange::Reshare(epoch)) = restored.undone {
+        let warning = format!(
+            "the reshare to epoch {epoch} is undone, and the holders from before it unlock with their old shares. \
+             Those who have taken part in it {MOVE_CHECKPOINT_FILES}. Then reshare again, because the shares of \
+             former holders are valid again."
+        );
+        print_diagnostic("warning: ", &warning);
+    }
+    if restored.undone == Some(UndoneChange::Hsms) {
         let warning = format!(
             "the D-TA has reverted to the list of HSMs in the backup. Holders who have signed the later change \
              {MOVE_CHECKPOINT_FILES}. Keep the `dta hsm` of every other HSM stopped until the unlock, and then run \

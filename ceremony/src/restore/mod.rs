@@ -3,7 +3,7 @@
 //! It continues the surviving audit log. If that is lost too, it starts a new log whose first entry says so. A
 //! `restored` entry records which generation is valid from now on, and the node key signs a checkpoint over it.
 //! `state.db` is created last, in one step, so no authority can start from an unfinished run. The original log is not
-//! changed, and the token only if the restore undoes a change of HSMs.
+//! changed, and the token only if the restore undoes a change of HSMs or a reshare.
 //! An anchor directory is written only if it has no checkpoint of a log that goes on.
 
 pub(crate) mod command;
@@ -94,8 +94,17 @@ pub struct RestoreReport {
     pub lost: Vec<String>,
     /// The last known checkpoint of the log, if the log was lost.
     pub lost_log_head: Option<TreeHead>,
-    /// Whether an HSM was added or removed after the backup.
-    pub undoes_hsm_change: bool,
+    /// The change of the manifest that came after the backup.
+    pub undone: Option<UndoneChange>,
+}
+
+/// A change of the manifest that the HSM records, and that the operator gives up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoneChange {
+    /// An HSM was added or removed.
+    Hsms,
+    /// The reshare to this epoch never reached the off-site backup, so the backup's seal key still exists.
+    Reshare(Epoch),
 }
 
 /// Runs the restore, and calls `report` after each step.
@@ -104,7 +113,11 @@ pub fn run(
     report: &mut dyn FnMut(CeremonyStep),
 ) -> Result<RestoreReport, CeremonyFailure> {
     let cleanup = CleanupList::default();
-    let mut run = RestoreRun { request, cleanup };
+    let mut run = RestoreRun {
+        request,
+        cleanup,
+        undone: None,
+    };
     let outcome = run.perform(report);
     outcome.map_err(|error| run.cleanup.roll_back(request.hsm, error))
 }
@@ -112,6 +125,7 @@ pub fn run(
 struct RestoreRun<'a> {
     request: RestoreInputs<'a>,
     cleanup: CleanupList,
+    undone: Option<UndoneChange>,
 }
 
 /// What the `restored` entry records about the earlier log.
@@ -134,7 +148,7 @@ struct SigningNode<'a> {
     verifier: VerifierKey,
 }
 
-impl RestoreRun<'_> {
+impl<'a> RestoreRun<'a> {
     fn perform(&mut self, done: &mut dyn FnMut(CeremonyStep)) -> Result<RestoreReport> {
         let RestoreInputs {
             backup, state_dir, ..
@@ -153,8 +167,8 @@ impl RestoreRun<'_> {
         // Check the token before the log is written, so that no restore is recorded for a state
         // that this HSM cannot unlock.
         let (key, node) = self.check_token(chain)?;
-        let undoes_hsm_change = self.check_anchor(chain, key)?;
-        self.check_spare_anchors(chain)?;
+        self.undone = self.check_anchor(chain, key)?;
+        let reshared_spares = self.check_spare_anchors(chain)?;
         self.check_node_key(node)?;
         done(steps::token(&key.token_label, &key.hsm));
         self.check_wrap(key)?;
@@ -165,16 +179,15 @@ impl RestoreRun<'_> {
             // All nodes share one log, whichever of them made the backup or ran since.
             verifier: verifier_for_all_nodes(chain, node),
         };
-        let (mut restored, step) = self.install_log(&signer, at_backup)?;
+        let (restored, step) = self.install_log(&signer, at_backup)?;
         done(step);
 
         // No authority would start from a manifest that is older than the token's anchor.
-        if undoes_hsm_change {
-            let label = AnchorObject::label(&chain.authority_id());
-            self.request
-                .hsm
-                .put_data(&label, &AnchorObject::from_chain(chain).encode())?;
-            restored.undoes_hsm_change = true;
+        let label = AnchorObject::label(&chain.authority_id());
+        let anchor = AnchorObject::from_chain(chain).encode();
+        let in_use = self.undone.map(|_| self.request.hsm);
+        for hsm in reshared_spares.into_iter().chain(in_use) {
+            hsm.put_data(&label, &anchor)?;
         }
 
         self.write_state()?;
@@ -201,35 +214,62 @@ impl RestoreRun<'_> {
         Ok((key, node))
     }
 
-    /// Refuses a token that records a later manifest, unless only the HSMs have changed and the operator accepts that.
-    /// Returns whether they have.
-    fn check_anchor(&self, chain: &ManifestChain, key: &HsmKey) -> Result<bool> {
-        let accepts_older = self.request.later_changes == LaterChangesPolicy::Discard;
-        match compare_anchor(self.request.hsm, chain, key)? {
-            Ok(_) => Ok(false),
-            // Within one epoch only the HSMs have changed. A later epoch means a reshare, which has
-            // destroyed the backup's seal key.
-            Err(AnchorError::RolledBack { token, disk }) if token == disk && accepts_older => {
-                Ok(true)
+    /// Refuses a token that records a later manifest, unless that change can be undone and the operator accepts it.
+    fn check_anchor(&self, chain: &ManifestChain, key: &HsmKey) -> Result<Option<UndoneChange>> {
+        let hsm = self.request.hsm;
+        match compare_anchor(hsm, chain, key)? {
+            Ok(_) => Ok(None),
+            Err(AnchorError::RolledBack { token, disk }) => {
+                self.accept_undoing(hsm, key, disk, token).map(Some)
             }
-            Err(AnchorError::RolledBack { token, disk }) => Err(outdated_backup_error(disk, token)),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Refuses a backup that is older than the anchor on a spare HSM, because no authority would start from it.
-    fn check_spare_anchors(&self, chain: &ManifestChain) -> Result {
-        let accepts_older = self.request.later_changes == LaterChangesPolicy::Discard;
+    /// Refuses a backup that is older than the anchor on a spare HSM, because no authority would start from it. Returns
+    /// the spares on which a reshare is undone.
+    fn check_spare_anchors(&mut self, chain: &ManifestChain) -> Result<Vec<&'a HsmClient>> {
+        let mut reshared = Vec::new();
         for (key, spare) in self.reachable_spares() {
-            // A damaged anchor proves nothing. An undone change of HSMs ends with `dta hsm reclaim`.
-            if let Ok(Err(AnchorError::RolledBack { token, disk })) =
+            // A damaged anchor proves nothing.
+            let Ok(Err(AnchorError::RolledBack { token, disk })) =
                 compare_anchor(spare, chain, key)
-                && !(token == disk && accepts_older)
-            {
-                return Err(outdated_backup_error(disk, token).context(behind_spare(key)));
+            else {
+                continue;
+            };
+
+            let undone = self.accept_undoing(spare, key, disk, token);
+            let undone = undone.map_err(|error| error.context(behind_spare(key)))?;
+            // An undone change of HSMs ends with `dta hsm reclaim`, because that spare may be the removed one.
+            if undone != UndoneChange::Hsms {
+                self.undone = Some(undone);
+                reshared.push(spare);
             }
         }
-        Ok(())
+        Ok(reshared)
+    }
+
+    /// Decides about a token whose anchor is of the epoch `token`, and names a manifest that the backup lacks.
+    fn accept_undoing(
+        &self,
+        hsm: &HsmClient,
+        key: &HsmKey,
+        backup: Epoch,
+        token: Epoch,
+    ) -> Result<UndoneChange> {
+        // Within one epoch only the HSMs have changed.
+        let change = if token == backup {
+            UndoneChange::Hsms
+        } else if hsm.seal_key_exists(key.key_label.as_str())? {
+            UndoneChange::Reshare(token)
+        } else {
+            return Err(destroyed_key_error(backup, token));
+        };
+
+        match self.request.later_changes {
+            LaterChangesPolicy::Discard => Ok(change),
+            LaterChangesPolicy::Keep => Err(outdated_backup_error(backup, change)),
+        }
     }
 
     /// Refuses a log that is older than the checkpoint on a spare HSM. The snapshot of a machine has its configuration
@@ -248,7 +288,7 @@ impl RestoreRun<'_> {
 
     /// The spare HSMs that answer, each with its seal key. An unreachable one must not block a restore, and the
     /// authority compares it when it is back.
-    fn reachable_spares(&self) -> impl Iterator<Item = (&HsmKey, &HsmClient)> {
+    fn reachable_spares(&self) -> impl Iterator<Item = (&'a HsmKey, &'a HsmClient)> + use<'a> {
         let keys = &self.request.backup.chain().current().hsm_keys;
         self.request.spares.iter().filter_map(move |spare| {
             let token = spare.refresh().and_then(|()| spare.token_info()).ok()?;
@@ -449,7 +489,7 @@ impl RestoreRun<'_> {
             generation,
             lost,
             lost_log_head: None,
-            undoes_hsm_change: false,
+            undone: self.undone,
         };
         Ok((restored, steps::log_continued(report.size)))
     }
@@ -486,7 +526,7 @@ impl RestoreRun<'_> {
             generation: self.request.backup.generation(),
             lost: Vec::new(),
             lost_log_head: Some(head),
-            undoes_hsm_change: false,
+            undone: self.undone,
         };
         Ok((restored, steps::log_started(head.size)))
     }
@@ -510,6 +550,10 @@ impl RestoreRun<'_> {
             registry: Some(Hex(backup.root())),
             since: before.since,
             lost: before.lost,
+            undone_epoch: match self.undone {
+                Some(UndoneChange::Reshare(epoch)) => Some(epoch.number()),
+                Some(UndoneChange::Hsms) | None => None,
+            },
             before: before.note,
             destroyed: before.seal_keys.destroyed(),
             powers: Some(Box::new(logged_sets(manifest, admin_set_of(backup)))),
@@ -624,19 +668,29 @@ pub fn backup_checkpoint(backup: &StateBackup) -> Result<Checkpoint> {
     })
 }
 
-/// The token records a later manifest than the backup has.
-fn outdated_backup_error(backup: Epoch, token: Epoch) -> Error {
-    if backup == token {
-        let message = format!(
-            "the backup and the token are both at epoch {token}, but the token records a later manifest: the backup \
+/// The token records a later manifest than the backup has, and the operator may undo that change.
+fn outdated_backup_error(backup: Epoch, change: UndoneChange) -> Error {
+    match change {
+        UndoneChange::Hsms => refused(format!(
+            "the backup and the token are both at epoch {backup}, but the token records a later manifest: the backup \
              was made before an HSM was added or removed"
-        );
-        return refused(message).remedy_is(
+        ))
+        .remedy_is(
             "use a backup made after the last `dta hsm add` or `dta hsm remove`. If there is none, pass \
              `--accept-older`, which undoes that change",
-        );
+        ),
+        UndoneChange::Reshare(token) => refused(format!(
+            "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a \
+             reshare, which has not destroyed its seal key yet"
+        ))
+        .remedy_is(
+            "use a backup made after that reshare. If there is none, pass `--accept-older`, which undoes the reshare \
+             and makes the old shares valid again",
+        ),
     }
+}
 
+fn destroyed_key_error(backup: Epoch, token: Epoch) -> Error {
     let message = format!(
         "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \
          and its seal key has been destroyed"

@@ -405,6 +405,9 @@ pub enum AuditEvent {
         /// The log's last generation, if it is later than the backup's. The changes in between are lost.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lost: Option<u64>,
+        /// The epoch that the HSM had reached, if the operator has chosen to undo its reshare.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        undone_epoch: Option<u32>,
         /// If the previous log is lost, its last known checkpoint as a signed note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,

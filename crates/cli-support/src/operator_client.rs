@@ -56,8 +56,8 @@ pub fn instance_with_new_manifest() -> Option<Instance> {
 fn is_a_change(op: &OperatorOp) -> bool {
     matches!(
         op,
-        OperatorOp::ReshareCommit {}
-            | OperatorOp::HsmCommit {}
+        OperatorOp::ReshareCommit { .. }
+            | OperatorOp::HsmCommit { .. }
             | OperatorOp::CustomerAdd { .. }
             | OperatorOp::CustomerSuspend { .. }
             | OperatorOp::CustomerResume { .. }
@@ -168,7 +168,10 @@ impl OperatorSocketArgs {
         op: OperatorOp,
     ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
         let changes = is_a_change(&op);
-        let commits = matches!(op, OperatorOp::ReshareCommit {} | OperatorOp::HsmCommit {});
+        let commits = matches!(
+            op,
+            OperatorOp::ReshareCommit { .. } | OperatorOp::HsmCommit { .. }
+        );
         // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
         let unlocks = matches!(op, OperatorOp::ShareSubmit { .. });
         let reply = send_with_login_uid(path, op, login_uid(), TIMEOUT);

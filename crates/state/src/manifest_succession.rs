@@ -206,6 +206,11 @@ impl StateDir {
         Ok(())
     }
 
+    /// Whether a commit has failed in a way that may still let it take effect at the next start.
+    pub fn is_in_doubt(&self) -> bool {
+        self.in_doubt
+    }
+
     /// The transcript stored with the change that created this generation.
     pub fn transcript_of(&self, generation: u64) -> Result<Option<String>, StateError> {
         let failed = |e| StateError::database("reading a transcript", e);

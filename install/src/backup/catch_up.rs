@@ -8,14 +8,16 @@ use std::process::Command;
 
 use base::Result;
 use base::error::{error_chain, failed};
-use cli_support::operator_client::{ModifiedInstance, modified_instance};
+use ceremony::change::off_site_backup::OffSiteCopier;
+use cli_support::operator_client::{ModifiedInstance, OperatorSocketArgs, modified_instance};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceArgs, InstanceKind};
+use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use operator_protocol::operator::{OperatorOp, StatusReport};
 use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
-use super::{add_set, find_instance_with_folder, off_site};
+use super::{add_set, create, find_instance_with_folder, is_current, off_site};
 use crate::restore::is_restore_using_folder;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
@@ -54,31 +56,85 @@ pub(super) fn after_command() {
     }
 }
 
-fn back_up_change(instance: &Instance) -> Result {
-    let is_root = instance.is_system && geteuid().is_root();
-    let timer = format!("dta-catch-up@{}.timer", instance.name);
-    if !is_root && instance.has_systemd() && unit_state(&timer) == "active" {
-        print_wrapped(
-            "note: ",
-            &format!("{timer} backs this change up within a minute."),
-        );
-        return Ok(());
-    }
+/// Whether a command may add to a D-TA's backup folder.
+enum FolderAccess {
+    Allowed,
+    /// It may not, and this active timer does it instead.
+    ByTimer(String),
+    Denied,
+}
 
-    // The folder's owner could not read the files that another user would add.
-    let folder = instance.backup_folder(InstanceKind::Dta);
-    let nearest = folder.ancestors().find_map(|path| path.metadata().ok());
-    if !is_root && nearest.is_some_and(|found| found.uid() != geteuid().as_raw()) {
-        return Err(failed(format!(
-            "{} belongs to another user",
-            folder.display()
-        )));
+impl FolderAccess {
+    fn of(instance: &Instance) -> Self {
+        if instance.is_system && geteuid().is_root() {
+            return Self::Allowed;
+        }
+        let timer = format!("dta-catch-up@{}.timer", instance.name);
+        if instance.has_systemd() && unit_state(&timer) == "active" {
+            return Self::ByTimer(timer);
+        }
+
+        // The folder's owner could not read the files that another user would add.
+        let folder = instance.backup_folder(InstanceKind::Dta);
+        match folder.ancestors().find_map(|path| path.metadata().ok()) {
+            Some(nearest) if nearest.uid() != geteuid().as_raw() => Self::Denied,
+            _ => Self::Allowed,
+        }
+    }
+}
+
+/// Takes a D-TA's present state off-site as far as the caller can, before and after a change that retires a seal key.
+/// The authority decides whether that was enough.
+pub fn back_up_off_site(instance: &Instance) -> Result<OffSiteCopier> {
+    let kind = InstanceKind::Dta;
+    let has_program = instance.etc(OFFSITE_BACKUP_COMMAND).exists();
+
+    match FolderAccess::of(instance) {
+        FolderAccess::ByTimer(_) if has_program => return Ok(OffSiteCopier::Timer),
+        FolderAccess::Allowed if has_program => drop(create(instance, kind)?),
+        // The operator copies the folder by hand, and finds it ready.
+        FolderAccess::Allowed
+            if off_site::is_set_up(instance, kind) && !is_current(instance, kind) =>
+        {
+            drop(add_set(instance, kind)?)
+        }
+        _ => {}
+    }
+    Ok(OffSiteCopier::ThisCommand)
+}
+
+/// Has the authority destroy the seal keys that were waiting for the copy that has just been recorded.
+pub(super) fn release_seal_keys(instance: &Instance) {
+    let op = OperatorOp::SealKeysRetire {
+        without_off_site_backup: false,
+    };
+    // An authority that is sealed, stopped or busy reads the stamp later, and its status shows what is left.
+    let _ = OperatorSocketArgs::from_path(instance.operator_socket()).call::<StatusReport>(op);
+}
+
+fn back_up_change(instance: &Instance) -> Result {
+    match FolderAccess::of(instance) {
+        FolderAccess::Allowed => {}
+        FolderAccess::ByTimer(timer) => {
+            print_wrapped(
+                "note: ",
+                &format!("{timer} backs this change up within a minute."),
+            );
+            return Ok(());
+        }
+        FolderAccess::Denied => {
+            let folder = instance.backup_folder(InstanceKind::Dta);
+            return Err(failed(format!(
+                "{} belongs to another user",
+                folder.display()
+            )));
+        }
     }
 
     add_set(instance, InstanceKind::Dta)?;
 
-    let is_copying =
-        off_site::unit(instance).is_some_and(|unit| is_root && start_unit(&unit).is_ok());
+    let is_copying = off_site::unit(instance)
+        .is_some_and(|unit| geteuid().is_root() && start_unit(&unit).is_ok());
     if !is_copying && off_site::is_set_up(instance, InstanceKind::Dta) {
         print_wrapped(
             "Next: ",
@@ -101,13 +157,15 @@ pub fn catch_up(args: &InstanceArgs) -> Result {
         (BackupFreshness::Outdated, _) if live.is_sealed => None,
         (BackupFreshness::Outdated, InstanceKind::Dta) => Some(instance.unit("backup")),
         (BackupFreshness::Outdated, InstanceKind::Login) => Some(instance.unit("login-backup")),
-        _ => off_site::unit(&instance)
-            .filter(|_| freshness(BackupStampFile::LastOffsiteCopy) == BackupFreshness::Outdated),
+        _ => off_site::unit(&instance).filter(|_| {
+            live.awaits_copy
+                || freshness(BackupStampFile::LastOffsiteCopy) == BackupFreshness::Outdated
+        }),
     };
 
     // A job that failed every minute could fill a disk. The doctor and the alert call the operator instead.
     match due {
-        Some(unit) if unit_state(&unit) != "failed" => start_unit(&unit),
+        Some(unit) if live.awaits_copy || unit_state(&unit) != "failed" => start_unit(&unit),
         _ => Ok(()),
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct LiveStateSummary {
     chain: Option<ManifestChain>,
     /// A sealed D-TA makes no backup.
     pub(crate) is_sealed: bool,
+    /// An operator who may not start a copy is waiting for one.
+    pub(crate) awaits_copy: bool,
 }
 
 impl LiveStateSummary {
@@ -54,6 +56,7 @@ impl LiveStateSummary {
                 Some(_) => None,
                 None => manifest_chain(&socket).ok(),
             },
+            awaits_copy: status.awaits_off_site_backup,
             is_sealed: status.state != AuthorityState::Unlocked,
         })
     }

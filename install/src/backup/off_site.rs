@@ -20,7 +20,7 @@ use super::copy_program::CopyProgram;
 use super::destination::Destination;
 use super::mirror::read_error;
 use super::watchdog::{Progress, STALL_TIMEOUT};
-use super::{BackupSet, find_instance_with_folder, restore_prerequisites};
+use super::{BackupSet, catch_up, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
 
 /// One second, plus the tick by which the kernel's clock for files lags.
@@ -183,7 +183,12 @@ fn record(instance: &Instance, kind: InstanceKind, stamp: Option<&BackupStamp>) 
     }
 
     let file = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
-    instance.run_as_user(kind.user(), || write_stamp(&file, stamp))
+    instance.run_as_user(kind.user(), || write_stamp(&file, stamp))?;
+
+    if kind == InstanceKind::Dta {
+        catch_up::release_seal_keys(instance);
+    }
+    Ok(())
 }
 
 fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {

@@ -68,7 +68,10 @@ impl InstanceChecker<'_> {
 /// Scripts may select a finding by its topic, so those that earlier releases had keep theirs.
 fn topic_of(report: &DegradedReport) -> DoctorTopic {
     match report.condition.as_str() {
-        "spare-hsm-not-ready" | "removed-hsm-has-keys" | "reshare-needed" => DoctorTopic::Hsm,
+        "spare-hsm-not-ready"
+        | "removed-hsm-has-keys"
+        | "reshare-needed"
+        | "seal-key-awaits-backup" => DoctorTopic::Hsm,
         "checkpoint-not-stored" => DoctorTopic::Kept,
         "rolled-back" | "requests-unattributed" => DoctorTopic::Logs,
         "commits-not-durable" => DoctorTopic::Database,

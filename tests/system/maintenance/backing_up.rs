@@ -1,7 +1,6 @@
 //! What a D-TA's backup takes, when one is created, and what becomes of the off-site backup.
 
 use super::*;
-use crate::common::pty::{Pty, PtyOptions};
 
 const FOLDER: &str = "var/backups/dta/east";
 
@@ -244,61 +243,6 @@ fn memory_is_no_place_for_a_copy_and_a_disk_of_the_machine_is_not_off_site() {
             "in this machine's memory",
         );
     }
-}
-
-#[test]
-fn a_person_is_asked_before_a_reshare_while_the_off_site_copy_is_failing() {
-    let world = TestDeployment::new();
-    let east = world.dta("east");
-    east.sh(
-        "dta ceremony plan --authority east --m 1 --root . --holder-pub ../east.holder.pub \
-               --succeeds ../east-shares/manifest.json >reshare.toml",
-    )
-    .ok();
-    let open = "ceremony reshare reshare.toml --root . --open";
-    let by_script = || {
-        east.sh(&format!("dta {open} 2>&1; dta ceremony reshare --abort"))
-            .ok()
-    };
-
-    east.copy();
-    assert!(!by_script().contains("anyway"));
-    east.sh(&format!("touch -d '3 days ago' {FOLDER}/last-copy"))
-        .ok();
-    assert_output_contains(
-        by_script(),
-        "warning: No backup has been copied off-site for two days",
-    );
-
-    east.copy();
-    add_customer(&east, "acme").ok();
-    for line in [open, "ceremony reshare reshare.toml --root . --out new"] {
-        let place = PtyOptions {
-            directory: &east.root,
-            environment: &[],
-            term: "dumb",
-        };
-        let mut terminal = Pty::start(place, line);
-        terminal.expect("The off-site backup does not include the latest change");
-        terminal.answer("Reshare anyway?", "no");
-        assert_eq!(terminal.end().code, 4);
-        assert_output_contains(
-            east.sh("dta ceremony reshare --show").failed(4),
-            "no reshare is open",
-        );
-    }
-
-    let reshared = east
-        .sh(&format!(
-            "dta ceremony reshare reshare.toml --out new --share ../east-shares/*.share {}",
-            east.holder()
-        ))
-        .ok();
-    let (before, _) = reshared.split_once("From now on").unwrap();
-    assert_output_contains(
-        before,
-        "Until a new backup is off-site, losing its disk can destroy every master secret",
-    );
 }
 
 #[test]

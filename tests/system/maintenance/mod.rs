@@ -15,6 +15,7 @@ mod rekeying;
 mod removing;
 mod resharing;
 mod restoring;
+mod retired_keys;
 mod scenarios;
 
 use std::fs;

@@ -395,3 +395,13 @@ fn other_flags_or_another_directory_get_a_way_out() {
     assert_contains(&done, "unlock share 2 of east-holder-2");
     assert_set(&dta, 2, &BEFORE);
 }
+
+#[test]
+fn a_second_run_in_the_same_directory_is_refused() {
+    let dta = east();
+    let lock = std::fs::File::open(dta.path("desk")).unwrap();
+    lock.lock().unwrap();
+
+    assert_contains(said(&dta, REPLACE, 6), "another `dta reshare` is running");
+    assert_eq!(sh(&dta, "ls -A desk").ok(), "plan.toml\n");
+}

@@ -16,6 +16,7 @@ use test_support::kills::{KillSchedule, MAX_KILLS_PER_DTA};
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::faulty_hsm::{kill_between_calls, watch_calls};
 use crate::common::process::{self, CommandOutput};
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, seal_key_count, write_holder};
 use crate::reshares::reshare_two_hsms::{configure_hsm_sockets, started_hsm};
 
@@ -455,7 +456,20 @@ fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
             .collect::<Vec<_>>()
             .join(" ");
         assert!(printed.contains("only a restart will show"), "{printed}");
+
+        // Nobody may be told that the old shares are valid, even once the reshare is no longer open.
+        let assert_no_cancel = |dta: &Dta| {
+            let refused = dta.sh("dta reshare --cancel").failed(6);
+            assert_contains(
+                refused.split_whitespace().collect::<Vec<_>>().join(" "),
+                "keep both their old and their new shares",
+            );
+        };
+        assert_no_cancel(&solo.dta);
         if restarts_unsynced {
+            solo.dta.operator("lock");
+            assert_no_cancel(&solo.dta);
+
             solo.dta.authority.as_mut().unwrap().kill();
             disk.allow_syncs();
             solo.start();
@@ -495,7 +509,7 @@ fn a_disk_that_is_full_at_any_write_leaves_the_old_set_or_the_new_one() {
         failed += usize::from(after == before);
         solo.check(&format!("write {limit}"));
         // Far beyond the last write of a reshare nothing fails any more.
-        if output.code == 0 && !output.stdout.contains("not been destroyed yet") {
+        if output.code == 0 && !output.stdout.contains("some steps are incomplete") {
             break;
         }
         limit += stride;

@@ -252,9 +252,10 @@ fn what_a_second_hsm_missed_is_pending_and_reported_until_it_is_back() {
     let mut pair = TwoHsmDta::behind("owed", second, &socket);
     let serial = pair.serial();
     let label = pair.second.label().to_owned();
-    let printed = flat(&ReshareDriver::new(&pair.dta, 2, 3).run().ok());
+    let output = ReshareDriver::new(&pair.dta, 2, 3).run();
+    let printed = flat(&output.stdout) + &flat(&output.failed(5));
     assert!(
-        printed.contains("the old seal key has not been destroyed yet"),
+        printed.contains("the old seal key is pending destruction"),
         "{printed}"
     );
     assert!(

@@ -13,6 +13,7 @@ use wire::{Problem, ProblemType};
 
 use super::{OpenHsmChange, current_hsm_change, hsm_problem};
 use crate::change::commit::{CommittedChange, SignedChange};
+use crate::change::off_site_backup::KeyRetention;
 use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::change::{OpenChange, conflict, internal};
 use crate::controller::{Controller, ControllerState, now};
@@ -24,6 +25,7 @@ impl Controller {
     pub(super) fn commit_hsms(
         &self,
         controller: &mut ControllerState,
+        without_off_site_backup: bool,
     ) -> Result<HsmCommitReply, Problem> {
         self.finish_unlogged_change(controller)?;
         if let Some(missing) = current_hsm_change(controller)?
@@ -52,6 +54,17 @@ impl Controller {
             transcript: self.hsm_transcript(controller, hsm_change, &steps_taken)?,
             claimed_login_uid: hsm_change.operator.claimed_login_uid,
         };
+        let mut retention = None;
+        if !is_addition {
+            let next = signed_change.manifest.manifest.hash();
+            retention = Some(self.admit_key_retirement(
+                &controller.state,
+                next,
+                without_off_site_backup,
+            )?);
+            controller.removed_hsm_socket.clone_from(&socket);
+        }
+
         let CommittedChange { documents, logged } =
             self.commit_change(controller, signed_change)?;
 
@@ -89,6 +102,7 @@ impl Controller {
             papers: self.with_verifier_key(controller, documents),
             destroyed: retired.destroyed,
             unfinished,
+            awaits_off_site_backup: retention == Some(KeyRetention::UntilOffSite),
         })
     }
 

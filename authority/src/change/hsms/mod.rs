@@ -15,8 +15,8 @@
 //! such a process, and nothing is wrapped until M holders have signed. Our node's signature on the manifest stays here
 //! until the commit, because the holders' tools take that signature as proof of the commit.
 //!
-//! Removal commits the transaction first, then destroys the token's keys if it is reachable. Any remaining keys are
-//! pending destruction. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens
+//! Removal commits the transaction first. The token's keys are pending destruction until the change is off-site and the
+//! token is reachable. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens
 //! what it did before, so a reshare should follow if anybody has that HSM.
 
 mod commit;
@@ -159,6 +159,8 @@ impl Controller {
             _ => {}
         }
 
+        controller.ensure_outcome_known(&op)?;
+
         // The remaining operations need an unlocked authority.
         controller.phase.ensure_unlocked()?;
         match op {
@@ -202,7 +204,11 @@ impl Controller {
                 }
                 Ok(hsm_change.progress().into())
             }
-            OperatorOp::HsmCommit {} => self.commit_hsms(controller).map(OperatorReplyBody::from),
+            OperatorOp::HsmCommit {
+                without_off_site_backup,
+            } => self
+                .commit_hsms(controller, without_off_site_backup)
+                .map(OperatorReplyBody::from),
             _ => {
                 current_hsm_change(controller)?;
                 let keys_left = self.abort_change(controller, "operator");

@@ -11,7 +11,9 @@ use crate::testing::TokenFlaw::{self, *};
 use crate::testing::{AuthorityRig, assert_refused, next_week};
 
 fn commit(rig: &AuthorityRig) -> Result<OperatorReplyBody, Problem> {
-    rig.perform(OperatorOp::HsmCommit {})
+    rig.perform(OperatorOp::HsmCommit {
+        without_off_site_backup: true,
+    })
 }
 
 fn declare_gone(rig: &AuthorityRig, serial: &str) -> Result<OperatorReplyBody, Problem> {

@@ -1,4 +1,4 @@
-//! Finishes a reshare: closes the transcript, seals everything under the new set, and destroys the old seal key.
+//! Finishes a reshare: closes the transcript, seals everything under the new set, and retires the old seal key.
 
 use std::time::Instant;
 
@@ -14,6 +14,7 @@ use wire::{Problem, ProblemType};
 
 use super::{OpenReshare, current_reshare, refusal};
 use crate::change::commit::{CommittedChange, SignedChange};
+use crate::change::off_site_backup::KeyRetention;
 use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::controller::{Controller, ControllerState, RETIRE_RETRY_INTERVAL, now};
 use crate::hsm::token::{k_hsm_problem, with_remedy};
@@ -24,6 +25,7 @@ impl Controller {
     pub(super) fn commit_reshare(
         &self,
         controller: &mut ControllerState,
+        without_off_site_backup: bool,
     ) -> Result<ReshareCommitReply, Problem> {
         self.finish_unlogged_change(controller)?;
 
@@ -43,6 +45,10 @@ impl Controller {
             claimed_login_uid: None,
             approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
         };
+
+        let next = signed_change.manifest.manifest.hash();
+        let retention =
+            self.admit_key_retirement(&controller.state, next, without_off_site_backup)?;
 
         let CommittedChange { documents, logged } =
             self.commit_change(controller, signed_change)?;
@@ -68,6 +74,7 @@ impl Controller {
             papers: documents,
             destroyed: retired.destroyed,
             unfinished,
+            awaits_off_site_backup: retention == KeyRetention::UntilOffSite,
         })
     }
 

@@ -6,9 +6,10 @@
 //! |---|---|
 //! | the label of the new seal key is noted on the token | old epoch; the note is cleared at the next start |
 //! | the new seal key is made | old epoch; the next start destroys it |
-//! | the transaction in `state.db` | **new epoch**; there is no way back from here |
+//! | the transaction in `state.db` | **new epoch** |
 //! | the entry `reshared` | new epoch |
 //! | the anchor object on the token | new epoch, and an older disk is refused |
+//! | the operator's command takes a backup off-site | the same; until then the old epoch can be restored, by a decision |
 //! | the old seal key is destroyed and its entry logged | the same; nothing from the old epoch can be opened |
 //! | the note is cleared | done |
 
@@ -130,6 +131,8 @@ impl Controller {
             _ => {}
         }
 
+        controller.ensure_outcome_known(&op)?;
+
         // The remaining operations need an unlocked authority.
         controller.phase.ensure_unlocked()?;
         match op {
@@ -164,9 +167,11 @@ impl Controller {
             OperatorOp::ReshareWaive { waiver } => {
                 self.waive(controller, &waiver).map(OperatorReplyBody::from)
             }
-            OperatorOp::ReshareCommit {} => {
-                self.commit_reshare(controller).map(OperatorReplyBody::from)
-            }
+            OperatorOp::ReshareCommit {
+                without_off_site_backup,
+            } => self
+                .commit_reshare(controller, without_off_site_backup)
+                .map(OperatorReplyBody::from),
             _ => {
                 current_reshare(controller)?;
                 self.abort_change(controller, "operator");

@@ -14,7 +14,11 @@ fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
         rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, step);
         rig.assert_refuses(&rig.spare, &[Unplugged, NewerAnchor, ForkedLog], step);
     };
-    let commit = || rig.perform(OperatorOp::ReshareCommit {});
+    let commit = || {
+        rig.perform(OperatorOp::ReshareCommit {
+            without_off_site_backup: true,
+        })
+    };
 
     let stranger = rig.with_flaw(&rig.hsm, OtherSerial, || rig.hsm.token_choice());
     assert_refused(
@@ -24,11 +28,39 @@ fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
     assert_guarded(rig.open_reshare_op(&rig.hsm.token_choice()));
 
     rig.sign_reshare();
-    assert_guarded(OperatorOp::ReshareCommit {});
+    assert_guarded(OperatorOp::ReshareCommit {
+        without_off_site_backup: true,
+    });
     for hsm in [&rig.hsm, &rig.spare] {
         rig.assert_refuses(hsm, &[OtherSealKey], commit);
     }
     commit().unwrap();
+}
+
+#[test]
+fn a_real_d_ta_without_an_off_site_backup_retires_a_key_only_under_a_waiver() {
+    let rig = AuthorityRig::with_spare();
+    let without_off_site_backup = false;
+    let assert_no_commit = |op| assert_refused(rig.perform(op), "has no off-site backup");
+
+    rig.sign_reshare();
+    assert_no_commit(OperatorOp::ReshareCommit {
+        without_off_site_backup,
+    });
+    assert_no_commit(OperatorOp::OffSiteCheck {});
+    assert!(
+        rig.controller()
+            .shared
+            .status
+            .report()
+            .awaits_off_site_backup
+    );
+    rig.perform(OperatorOp::ReshareAbort {}).unwrap();
+
+    rig.sign_hsm_change(operator_protocol::plan::HsmChangeKind::Remove);
+    assert_no_commit(OperatorOp::HsmCommit {
+        without_off_site_backup,
+    });
 }
 
 #[test]
@@ -40,7 +72,9 @@ fn an_open_reshare_keeps_its_seal_key_until_it_expires_or_is_locked() {
             .protocol
             .expire(next_week());
         assert_refused(
-            rig.perform(OperatorOp::ReshareCommit {}),
+            rig.perform(OperatorOp::ReshareCommit {
+                without_off_site_backup: true,
+            }),
             "no reshare is open",
         );
     };
@@ -110,6 +144,9 @@ fn an_old_seal_key_stays_until_the_reshare_is_logged() {
     rig.sign_reshare();
     rig.close_log();
 
-    rig.perform(OperatorOp::ReshareCommit {}).unwrap();
+    rig.perform(OperatorOp::ReshareCommit {
+        without_off_site_backup: true,
+    })
+    .unwrap();
     assert_eq!(rig.hsm.token().seal_keys.len(), 2);
 }

@@ -17,6 +17,7 @@ use quorum::{Holder, ManifestChain};
 use super::outputs::{commit, finish};
 use super::{HsmChangeDocuments, verify_hsm_change};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
+use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
 use crate::change::outputs::ChangeDocumentSet;
 use crate::change::progress_display::{has_answered, header, roster};
 use crate::cli::hsm_check;
@@ -86,7 +87,8 @@ pub struct HsmAddArgs {
 
 /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
 ///
-/// It works like `dta hsm add`. You cannot remove the HSM that is in use.
+/// It works like `dta hsm add`. You cannot remove the HSM that is in use. The removal needs a working off-site
+/// backup, and destroys the keys once the new backup is there.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples, everybody at one terminal:\n  dta hsm remove less.toml --hsm-socket \
@@ -106,6 +108,8 @@ pub struct HsmRemoveArgs {
     /// online.
     #[arg(long, conflicts_with_all = ["ModeArgs", "plan"])]
     finish: bool,
+    #[command(flatten)]
+    off_site: OffSiteArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -147,16 +151,25 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Check(args) => hsm_check::run(&args),
         HsmCommand::List(args) => list(&args),
         HsmCommand::Plan(args) => super::plan::run(&args),
-        HsmCommand::Add(args) => run_change(&args.change, HsmChangeKind::Add),
-        HsmCommand::Remove(args) if args.finish => finish(&args.change),
-        HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove),
+        HsmCommand::Add(args) => {
+            run_change(&args.change, HsmChangeKind::Add, OffSiteArgs::default())
+        }
+        HsmCommand::Remove(args) if args.finish => finish(&args.change, args.off_site),
+        HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove, args.off_site),
         HsmCommand::Gone(args) => super::declare_gone::run(&args),
         HsmCommand::Abort(args) => driver::abort::<HsmChangeCeremony<'_>>(&args.socket),
     }
 }
 
-fn run_change(args: &HsmChangeArgs, change: HsmChangeKind) -> Result {
-    driver::run(&HsmChangeCeremony { args, change }, &args.mode)
+fn run_change(args: &HsmChangeArgs, change: HsmChangeKind, off_site: OffSiteArgs) -> Result {
+    driver::run(
+        &HsmChangeCeremony {
+            args,
+            change,
+            off_site,
+        },
+        &args.mode,
+    )
 }
 
 /// The reviewed plan of this change, and its text.
@@ -235,9 +248,18 @@ fn list(args: &HsmListArgs) -> Result {
 pub(super) struct HsmChangeCeremony<'a> {
     pub(super) args: &'a HsmChangeArgs,
     pub(super) change: HsmChangeKind,
+    pub(super) off_site: OffSiteArgs,
 }
 
 impl HsmChangeCeremony<'_> {
+    /// Proves the off-site backup, if this change retires a seal key.
+    pub(super) fn clear_commit(&self) -> Result<CommitClearance> {
+        match self.change {
+            HsmChangeKind::Add => Ok(CommitClearance::NO_KEY_RETIRED),
+            HsmChangeKind::Remove => self.off_site.clear_commit(self.socket()),
+        }
+    }
+
     /// The approved plan, and its text.
     pub(super) fn plan(&self) -> Result<(HsmChangePlan, String)> {
         let file = PlanFile::read_approved(self.args.plan_file()?, &self.args.approvals)?;
@@ -257,7 +279,9 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Hsms;
     const OPERATIONS: ChangeOperations = ChangeOperations {
         get: OperatorOp::HsmGet {},
-        commit: OperatorOp::HsmCommit {},
+        commit: |without_off_site_backup| OperatorOp::HsmCommit {
+            without_off_site_backup,
+        },
         documents: OperatorOp::HsmPapers {},
         abort: OperatorOp::HsmAbort {},
     };

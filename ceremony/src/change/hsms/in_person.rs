@@ -69,6 +69,11 @@ pub(super) fn run(change: &HsmChangeCeremony<'_>) -> Result {
         return Err(Error::new(ExitKind::Usage, message).remedy_is(remedy));
     }
 
+    // A failing off-site backup must not show only after everybody's turn.
+    if is_new && is_interactive {
+        change.clear_commit()?;
+    }
+
     create_directory(out)?;
     let open = start.open(change, &text)?;
     let expected = if queue.is_some() {

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::command::{HsmChangeArgs, HsmChangeCeremony};
 use crate::change::completion::ChangeCommitter;
+use crate::change::off_site_backup::{OffSiteArgs, copy_record_of_destruction};
 use crate::change::outputs::update_holder_checkpoints;
 use crate::cli::backup::print_backup_reminder;
 use crate::terminal::screens;
@@ -24,28 +25,36 @@ pub(super) fn commit(
     keys: &[&Path],
 ) -> Result {
     let committer = ChangeCommitter::prepare(change, request)?;
-    let done = committer.commit()?;
+    let done = committer.commit(change.clear_commit()?)?;
     update_holder_checkpoints(keys.iter().copied(), &done.chain)?;
     let files = committer.write(&done)?;
 
+    let retirement = done.retire_keys(
+        request.chain.current(),
+        change.off_site,
+        &change.args.socket,
+    );
+    if done.reply.awaits_off_site_backup && !retirement.destroyed.is_empty() {
+        copy_record_of_destruction(&change.args.socket);
+    }
+
     let hash = done.chain.current().hash();
-    let done = done.reply;
-    let transcript = &done.papers.transcript;
+    let transcript = &done.reply.papers.transcript;
     if is_json() {
         print_json(&json!({
             "manifest_hash": hash,
             "transcript_hash": transcript.hash(),
-            "destroyed": done.destroyed,
-            "unfinished": done.unfinished,
+            "destroyed": retirement.destroyed,
+            "unfinished": retirement.unfinished,
             "files": files,
         }))?;
     } else {
-        print_destroyed(&done.destroyed);
+        print_destroyed(&retirement.destroyed);
         println!("Files:");
         for path in files {
             println!("  {}", path.display());
         }
-        if let Some(why) = &done.unfinished {
+        if let Some(why) = &retirement.unfinished {
             print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
         }
 
@@ -59,7 +68,13 @@ pub(super) fn commit(
     if change.change == HsmChangeKind::Remove {
         warn_reshare_needed();
     }
-    Ok(())
+    match retirement.failure {
+        None => Ok(()),
+        Some(error) => {
+            Err(error
+                .context("the change is committed, but an old seal key is pending destruction"))
+        }
+    }
 }
 
 /// Warns that a removal must end with a reshare, even if the HSM's keys are destroyed: nothing can detect a copy of an
@@ -83,7 +98,9 @@ pub(super) fn print_destroyed(keys: &[DestroyedKey]) {
 }
 
 /// `--finish`: destroys the keys left on removed HSMs.
-pub(super) fn finish(args: &HsmChangeArgs) -> Result {
+pub(super) fn finish(args: &HsmChangeArgs, off_site: OffSiteArgs) -> Result {
+    off_site.release_kept_keys(&args.socket)?;
+
     let socket = args.hsm_socket.as_ref();
     let finished: HsmFinishReply = args.socket.call(OperatorOp::HsmFinish {
         socket: socket.map(|socket| socket.display().to_string()),

@@ -15,9 +15,10 @@ use operator_protocol::plan::CeremonyPlan;
 use quorum::ManifestChain;
 
 use super::progress::print_progress;
-use super::{ReshareDocuments, backup_warning, submit, verify_reshare};
+use super::{ReshareDocuments, submit, verify_reshare};
 use crate::change::completion::{ChangeCommitter, VerifiedCommit};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
+use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
 use crate::change::outputs::ChangeDocumentSet;
 use crate::cli::parse_name_and_fingerprint;
 use crate::cli::plan_file::{PlanFile, read_approvals};
@@ -28,7 +29,8 @@ use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 ///
 /// The customers' secrets stay the same, but everything that protects them is replaced. M current holders sign the
 /// change, and every new holder must decrypt their new share before the change takes effect. The old shares are valid
-/// until the last step. After that, only the new shares are valid.
+/// until the last step. After that, only the new shares are valid. The old seal key is destroyed once the new backup is
+/// off-site.
 ///
 /// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
 /// request, and submit their answers as they arrive. You can mix both ways. A remote holder whose key needs an age
@@ -71,6 +73,8 @@ pub struct ReshareArgs {
     /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(crate) approvals: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) off_site: OffSiteArgs,
     #[command(flatten)]
     pub(crate) people: ReshareHolderArgs,
     #[command(flatten)]
@@ -131,6 +135,7 @@ impl ReshareArgs {
     /// The arguments with which the guided command runs the steps. Shares and documents go to `out`.
     pub(super) fn for_steps(
         out: PathBuf,
+        off_site: OffSiteArgs,
         people: ReshareHolderArgs,
         socket: OperatorSocketArgs,
     ) -> Self {
@@ -141,6 +146,7 @@ impl ReshareArgs {
             out: Some(out),
             answer: None,
             approvals: Vec::new(),
+            off_site,
             people,
             socket,
         }
@@ -150,6 +156,7 @@ impl ReshareArgs {
     pub(super) fn commit_and_write(
         &self,
         open: &ChangeInProgress<ReshareProgress>,
+        clearance: CommitClearance,
     ) -> Result<(VerifiedCommit<ReshareTranscript>, Vec<PathBuf>)> {
         let committer = ChangeCommitter::prepare(self, &open.request)?;
         // The authority refuses an incomplete reshare, and reports who is missing.
@@ -158,7 +165,7 @@ impl ReshareArgs {
             None => submit::write_waived_shares(self.out()?, &open.request, &open.progress)?,
         };
 
-        let done = committer.commit()?;
+        let done = committer.commit(clearance)?;
         files.extend(committer.write(&done)?);
         Ok((done, files))
     }
@@ -197,7 +204,9 @@ impl ChangeCeremony for ReshareArgs {
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Reshare;
     const OPERATIONS: ChangeOperations = ChangeOperations {
         get: OperatorOp::ReshareGet {},
-        commit: OperatorOp::ReshareCommit {},
+        commit: |without_off_site_backup| OperatorOp::ReshareCommit {
+            without_off_site_backup,
+        },
         documents: OperatorOp::ResharePapers {},
         abort: OperatorOp::ReshareAbort {},
     };
@@ -220,7 +229,7 @@ impl ChangeCeremony for ReshareArgs {
     fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)> {
         let file = PlanFile::read_approved(self.plan()?, &self.approvals)?;
         let plan = file.plan(is_json())?;
-        backup_warning::confirm_if_backup_failing(&self.socket, is_json())?;
+        self.off_site.release_kept_keys(&self.socket)?;
         Ok((
             self.open_op(&plan, &file.text, self.minutes)?,
             plan.notices(),
@@ -265,8 +274,12 @@ impl ChangeCeremony for ReshareArgs {
     }
 
     fn commit(&self, open: &ChangeInProgress<ReshareProgress>) -> Result {
-        let (done, files) = self.commit_and_write(open)?;
-        submit::print_result(open.request.chain.current(), &done, &files)
+        let clearance = self.off_site.clear_commit(&self.socket)?;
+        let (done, files) = self.commit_and_write(open, clearance)?;
+
+        let before = open.request.chain.current();
+        let retirement = done.retire_keys(before, self.off_site, &self.socket);
+        submit::print_result(before, &done, &files, retirement, self.off_site)
     }
 
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {

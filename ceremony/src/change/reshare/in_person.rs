@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use base::{Error, ExitKind, Result};
 use cli_support::operator_client::manifest_chain;
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{EchoOffGuard, print_wrapped};
+use cli_support::terminal_io::{EchoOffGuard, print_diagnostic, print_wrapped};
 use holder::reshare::{
     EARLIER_ONE_TIME_KEY_WARNING, ProposedReshare, ReshareRole, verify_reshare_session,
 };
@@ -31,7 +31,7 @@ use super::command::ReshareArgs;
 use super::fingerprint_check::confirm_fingerprints;
 use super::new_share::{choose_pins, keep_share_message, take_shares};
 use super::progress::print_progress;
-use super::{backup_warning, review_proposal, steps, submit};
+use super::{review_proposal, steps, submit};
 use crate::change::completion::ChangeCommitter;
 use crate::change::driver::{
     ChangeCeremony, ChangeInProgress, InPersonStart, MAX_OPEN_MINUTES, print_still_open,
@@ -73,7 +73,10 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     if before.is_none() {
         // Everybody takes their share on this machine.
         plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
-        backup_warning::confirm_if_backup_failing(&args.socket, !args.is_interactive())?;
+
+        // A failing off-site backup must not show only after everybody's turn.
+        args.off_site.clear_commit(&args.socket)?;
+        args.off_site.release_kept_keys(&args.socket)?;
     }
 
     if args.shows_screens() {
@@ -134,6 +137,19 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     };
 
     perform().map_err(|error| {
+        // The holders have done their part, and need not come again.
+        if side_effects.awaits_off_site_backup {
+            let note = format!(
+                "the reshare stays open with all its answers. Finish it with `dta ceremony reshare --commit --out {}`.",
+                base::paths::shell_quote(out)
+            );
+            print_diagnostic("note: ", &note);
+            return error;
+        }
+        if side_effects.is_committed {
+            return error;
+        }
+
         if opener == ReshareOpener::EarlierCommand {
             print_still_open(args, |it| {
                 [it.consented, it.confirmed, it.domain_confirmed].concat()
@@ -257,7 +273,9 @@ type EncryptedShareSlot<'a> = (SetKind, &'a Holder, &'a str);
 #[derive(Default)]
 struct ReshareSideEffects {
     files: Vec<PathBuf>,
+    awaits_off_site_backup: bool,
     commit_requested: bool,
+    is_committed: bool,
 }
 
 pub(super) struct InPersonReshare<'a> {
@@ -572,17 +590,27 @@ impl InPersonReshare<'_> {
             }
         }
 
+        let ReshareArgs {
+            off_site, socket, ..
+        } = self.args;
+        let clearance = off_site.clear_commit(socket);
+        self.side_effects.awaits_off_site_backup = clearance.is_err();
+        let clearance = clearance?;
+
         self.side_effects.commit_requested = true;
-        let done = committer.commit()?;
+        let done = committer.commit(clearance)?;
         self.steps.print_step(steps::commit());
-        for DestroyedKey { hsm, key } in &done.reply.destroyed {
+        let files = [self.side_effects.files.clone(), committer.write(&done)?].concat();
+        update_holder_checkpoints(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
+        self.side_effects.is_committed = true;
+
+        let before = request.chain.current();
+        let retirement = done.retire_keys(before, *off_site, socket);
+        for DestroyedKey { hsm, key } in &retirement.destroyed {
             self.steps
                 .print_step(steps::destroy(done.chain.current(), key, hsm));
         }
-
-        let files = [self.side_effects.files.clone(), committer.write(&done)?].concat();
-        update_holder_checkpoints(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
-        submit::print_result(request.chain.current(), &done, &files)
+        submit::print_result(before, &done, &files, retirement, *off_site)
     }
 
     /// Leaves the reshare open for the remote holders who have yet to answer.

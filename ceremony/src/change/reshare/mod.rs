@@ -2,7 +2,6 @@
 
 pub(crate) mod answer;
 mod attendance;
-mod backup_warning;
 mod call_holders;
 mod cleanup;
 pub(crate) mod command;

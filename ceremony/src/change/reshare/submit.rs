@@ -15,6 +15,7 @@ use quorum::{Holder, Manifest, ManifestChain, SetKind};
 use serde_json::json;
 
 use crate::change::completion::VerifiedCommit;
+use crate::change::off_site_backup::{KeyRetirement, OffSiteArgs};
 use crate::change::outputs;
 use crate::cli::backup::{DRILL_NEXT, print_backup_reminder};
 use crate::cli::dealt_shares::print_deletion_advice;
@@ -96,10 +97,34 @@ pub(super) fn submit(
 }
 
 /// Announces the set that has replaced the one in the manifest `before`. `files` are its shares and documents.
+/// Fails if the old seal key is still there.
 pub(super) fn print_result(
     before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
+    retirement: KeyRetirement,
+    off_site: OffSiteArgs,
+) -> Result {
+    announce(before, done, files, &retirement, off_site)?;
+
+    let Some(error) = retirement.failure else {
+        return Ok(());
+    };
+    let remedy = format!(
+        "{}. Until `dta status` shows no `owed` line, the holders keep both their old and their new shares",
+        error.remedy().unwrap_or("see `dta doctor`")
+    );
+    Err(error
+        .context("the reshare is committed, but the old seal key is pending destruction")
+        .remedy_is(remedy))
+}
+
+fn announce(
+    before: &Manifest,
+    done: &VerifiedCommit<ReshareTranscript>,
+    files: &[PathBuf],
+    retirement: &KeyRetirement,
+    off_site: OffSiteArgs,
 ) -> Result {
     let VerifiedCommit { chain, reply } = done;
     let hash = chain.current().hash();
@@ -115,16 +140,22 @@ pub(super) fn print_result(
             "m": set.threshold().m(),
             "n": set.threshold().n(),
             "transcript_hash": transcript,
-            "destroyed": reply.destroyed,
-            "unfinished": reply.unfinished,
+            "destroyed": retirement.destroyed,
+            "unfinished": retirement.unfinished,
             "files": files,
         }));
     }
 
     println!();
-    warn_no_backup_yet(before, chain);
+    if off_site.without_off_site_backup {
+        warn_no_backup_yet(before, chain);
+    }
+    let old_shares = match retirement.failure {
+        None => "the old shares no longer work",
+        Some(_) => "the old shares must still be kept",
+    };
     println!(
-        "From now on {} holders unlock it; the old shares no longer work.",
+        "From now on {} holders unlock it; {old_shares}.",
         set.threshold()
     );
 
@@ -140,18 +171,9 @@ pub(super) fn print_result(
         println!("{indent}{}", path.display());
     }
 
-    if let Some(why) = &reply.unfinished {
-        let text = format!(
-            "the old seal key has not been destroyed yet ({why}). The authority retries automatically, and logs \
-             `seal-key-destroyed` when it succeeds. Until then, old shares can decrypt old backups."
-        );
-        print_wrapped("note: ", &text);
+    if retirement.failure.is_none() {
+        print_old_key_outcome(retirement);
     }
-
-    print_backup_reminder(
-        "earlier backups can be decrypted only with the old shares and an earlier backup of the HSM, or by the \
-         recovery quorum of their time, if there was one.",
-    );
     print_wrapped(
         "Next: ",
         "the HSM has a new seal key, which is not in its earlier backups. Back up the HSM again before you destroy \
@@ -169,6 +191,21 @@ pub(super) fn print_result(
         ("transcript", transcript.as_bytes()),
     ]);
     Ok(())
+}
+
+fn print_old_key_outcome(retirement: &KeyRetirement) {
+    if let Some(why) = &retirement.unfinished {
+        let text = format!(
+            "some steps are incomplete ({why}). The authority retries automatically. Until it has destroyed the seal \
+             key on a removed HSM, that HSM and the old shares can decrypt old backups."
+        );
+        print_wrapped("note: ", &text);
+    }
+
+    print_backup_reminder(
+        "earlier backups can be decrypted only with the old shares and an earlier backup of the HSM, or by the \
+         recovery quorum of their time, if there was one.",
+    );
 }
 
 /// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.

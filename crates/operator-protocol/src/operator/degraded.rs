@@ -31,6 +31,8 @@ pub enum AuthorityCondition {
     ReshareNeeded {
         serial: String,
     },
+    /// A change is committed, and its retired seal key stays until the change is off-site.
+    SealKeyAwaitsBackup,
     TilesNotWritten {
         reason: String,
     },
@@ -110,6 +112,14 @@ impl AuthorityCondition {
                 ),
                 "Reshare now with `dta reshare`, and then destroy the old shares \
                  (docs/guide/ceremonies/reshare.md)",
+            ),
+            Self::SealKeyAwaitsBackup => (
+                "seal-key-awaits-backup",
+                Fail,
+                "the last reshare or removal of an HSM is not off-site, so its old seal key is kept, and the old \
+                 shares still decrypt the earlier backups"
+                    .to_owned(),
+                "fix the off-site backup, and run `dta backup`. Until then, the holders keep their old shares too",
             ),
             Self::TilesNotWritten { reason } => (
                 "tiles-not-written",

@@ -80,9 +80,22 @@ pub enum OperatorOp {
     /// [`StatusReport`](super::StatusReport).
     ReshareCheck { plan: String },
     /// Commits the open reshare: [`ReshareCommitReply`](super::ReshareCommitReply).
-    ReshareCommit {},
+    ReshareCommit {
+        /// Destroy the retired seal keys without waiting for an off-site backup.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        without_off_site_backup: bool,
+    },
     /// Aborts the open reshare: [`StatusReport`](super::StatusReport).
     ReshareAbort {},
+    /// Checks that the off-site backup is current and fresh enough for a change that retires a seal key:
+    /// [`StatusReport`](super::StatusReport).
+    OffSiteCheck {},
+    /// Tries now to destroy the seal keys that are pending destruction: [`StatusReport`](super::StatusReport).
+    SealKeysRetire {
+        /// Destroy the retired seal keys without waiting for an off-site backup.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        without_off_site_backup: bool,
+    },
     /// Creates a backup: [`BackupReply`](super::BackupReply).
     Backup {},
     /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
@@ -143,7 +156,11 @@ pub enum OperatorOp {
         signature: ManifestSignature,
     },
     /// Switches to the proposed manifest, once M holders have signed it: [`HsmCommitReply`](super::HsmCommitReply).
-    HsmCommit {},
+    HsmCommit {
+        /// Destroy the retired seal keys without waiting for an off-site backup.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        without_off_site_backup: bool,
+    },
     /// The ceremony documents of the last change of HSMs: [`HsmDocumentsReply`](super::HsmDocumentsReply).
     HsmPapers {},
     /// Destroys the keys that are pending destruction on removed HSMs: [`HsmFinishReply`](super::HsmFinishReply).

@@ -64,6 +64,9 @@ pub struct StatusReport {
     /// 0.5.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<base::Hash>,
+    /// Whether an operator's change is waiting for a fresh off-site backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_off_site_backup: bool,
     /// The protections that have failed. Releases up to 0.8.0 do not say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded: Vec<base::degraded::DegradedReport>,

@@ -287,6 +287,15 @@ impl AnomalyDetector {
                 "log-trouble",
                 format!("found after a crash: {}", field("change")),
             ),
+            Restored if fields.contains_key("undone_epoch") => report(
+                "recovery",
+                format!(
+                    "restored from backup {}, which undid the reshare to epoch {}: the shares from before it are \
+                     valid again",
+                    field("backup"),
+                    field("undone_epoch")
+                ),
+            ),
             Restored => report(
                 "recovery",
                 format!("restored from backup {}", field("backup")),

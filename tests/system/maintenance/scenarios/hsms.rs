@@ -229,11 +229,12 @@ fn the_machine_is_lost_after_an_hsm_was_added_and_before_the_next_copy() {
 fn the_state_goes_back_to_before_a_removal_only_with_a_new_log() {
     let mut scenario = LossScenario::with_two_hsms();
     let before = scenario.customers();
+    scenario.run("cp -a ../away/east ../earlier");
     scenario.remove_spare();
     scenario.east.servers.clear();
     scenario.run("rm var/lib/dta/east/state.db* ../*.holder.seen*; rm -r var/backups/dta/east");
 
-    let restore = "dta restore ../away/east --accept-older";
+    let restore = "dta restore ../earlier --accept-older";
     let refusal = scenario
         .east
         .sh(&format!("{restore} --root . --yes"))

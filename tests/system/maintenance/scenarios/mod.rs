@@ -254,7 +254,7 @@ fn brought_by(name: &str) -> String {
 }
 
 /// Starts one process of a machine.
-fn serve(machine: &DeployedMachine, role: &str) -> ServerProcess {
+pub(super) fn serve(machine: &DeployedMachine, role: &str) -> ServerProcess {
     serve_with(machine, role, &format!("{role}.toml"), "")
 }
 

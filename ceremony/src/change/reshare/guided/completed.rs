@@ -76,6 +76,7 @@ impl CompletedPlan {
             papers,
             destroyed: Vec::new(),
             unfinished: None,
+            awaits_off_site_backup: false,
         };
         Ok(Some(Self {
             files,

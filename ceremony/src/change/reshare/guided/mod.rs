@@ -17,7 +17,7 @@ use base::error::{conflict, error_chain};
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{confirm, is_interactive};
-use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain, problem_error};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
 use operator_protocol::approval::VerifiedApprovals;
@@ -26,13 +26,15 @@ use operator_protocol::operator::{OperatorOp, ReshareProgress, StatusReport};
 use operator_protocol::plan::CeremonyPlan;
 use quorum::ManifestChain;
 use serde_json::json;
+use wire::ProblemType;
 
 use self::completed::CompletedPlan;
 use self::draft::HolderChangeArgs;
 use self::workspace::ReshareFiles;
 use super::command::{ReshareArgs, ReshareHolderArgs};
-use super::{backup_warning, in_person, submit};
+use super::{in_person, submit};
 use crate::change::driver::{self, ChangeInProgress, InPersonStart, MAX_OPEN_MINUTES};
+use crate::change::off_site_backup::OffSiteArgs;
 use crate::change::outputs::update_holder_checkpoints;
 use crate::cli::plan_file::PlanFile;
 
@@ -43,7 +45,7 @@ type OpenReshare = ChangeInProgress<ReshareProgress>;
 /// It starts from the current holders, threshold, recovery quorum and approvers. Run it again in the same directory until
 /// it is done; you need not repeat the flags. Each run takes the approvals and answers that it finds there, and says who
 /// has to do what next. While it waits for people, it exits with code 4. The old shares stay valid until you confirm the
-/// last step.
+/// last step. That step needs a working off-site backup, and destroys the old seal key once the new backup is there.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta reshare --remove ben --add dave.holder.pub\n  dta reshare east --add erin.holder.pub --m 3\n  \
@@ -57,8 +59,10 @@ pub struct GuidedReshareArgs {
     #[arg(long)]
     yes: bool,
     /// Give up the reshare that is in progress. The old shares stay valid.
-    #[arg(long, conflicts_with_all = ["HolderChangeArgs", "ReshareHolderArgs"])]
+    #[arg(long, conflicts_with_all = ["HolderChangeArgs", "ReshareHolderArgs", "OffSiteArgs"])]
     cancel: bool,
+    #[command(flatten)]
+    off_site: OffSiteArgs,
     #[command(flatten)]
     socket: OperatorSocketArgs,
     #[command(flatten, next_help_heading = "For holders at this machine")]
@@ -67,11 +71,12 @@ pub struct GuidedReshareArgs {
 
 /// Runs `dta reshare`. `back_up` backs up the instance that this command has changed.
 pub fn run_guided(args: GuidedReshareArgs, back_up: fn()) -> Result {
+    let _lock = workspace::lock()?;
     let chain = manifest_chain(&args.socket)?;
     let files = ReshareFiles::for_next_epoch(&chain);
     let guide = GuidedReshare {
         command: command_line(&args.socket),
-        steps: ReshareArgs::for_steps(files.out.clone(), args.people, args.socket),
+        steps: ReshareArgs::for_steps(files.out.clone(), args.off_site, args.people, args.socket),
         change: args.change,
         yes: args.yes,
         chain,
@@ -159,8 +164,7 @@ impl GuidedReshare {
             return Ok(false);
         }
         if !self.change.is_empty() {
-            let matches = self.change.matches(&completed.plan, &completed.before);
-            return Ok(matches.unwrap_or(false));
+            return Ok(self.names_change_of(completed));
         }
 
         if self.can_ask() {
@@ -257,7 +261,7 @@ impl GuidedReshare {
         refused.extend(approved.rejected().iter().map(ToString::to_string));
         next_steps::print_not_counted(&refused);
 
-        backup_warning::confirm_if_backup_failing(&self.steps.socket, self.yes)?;
+        self.steps.off_site.release_kept_keys(&self.steps.socket)?;
         let opening = OperatorOp::ReshareOpen {
             plan: file.text.clone(),
             approvals: approved.approvals().to_vec(),
@@ -339,29 +343,63 @@ impl GuidedReshare {
             ),
         )?;
 
+        let ReshareArgs {
+            off_site, socket, ..
+        } = &self.steps;
+        let clearance = off_site.clear_commit(socket)?;
+
         // The question may have been open for long, and a commit takes whichever reshare is open.
         let open = self.refresh(open)?;
-        let (commit, written) = self.steps.commit_and_write(&open)?;
+        let (commit, written) = self.steps.commit_and_write(&open, clearance)?;
         update_holder_checkpoints(key_files.iter().map(PathBuf::as_path), &commit.chain)?;
 
         let files = self.files.shares_and_documents(written);
-        submit::print_result(self.chain.current(), &commit, &files)?;
+        let before = self.chain.current();
+        let retirement = commit.retire_keys(before, *off_site, socket);
+        submit::print_result(before, &commit, &files, retirement, *off_site)
+            .map_err(|error| self.with_last_run(error))?;
         self.finish(&self.files, &commit.reply.papers.transcript.transcript)
     }
 
     fn resume_after_commit(&self, completed: &CompletedPlan) -> Result {
         print_wrapped(
             "",
-            "An earlier run has committed the reshare, and was interrupted. This run finishes it.",
+            "An earlier run has committed the reshare, and did not finish it. This run does.",
         );
         let written = completed.write_documents(&self.steps.socket)?;
 
         let files = completed.files.shares_and_documents(written);
-        submit::print_result(&completed.before, &completed.commit, &files)?;
-        self.finish(
-            &completed.files,
-            &completed.commit.reply.papers.transcript.transcript,
-        )
+        let CompletedPlan { before, commit, .. } = completed;
+        let ReshareArgs {
+            off_site, socket, ..
+        } = &self.steps;
+        let retirement = off_site.retire_keys(socket, before, commit.chain.current());
+        submit::print_result(before, commit, &files, retirement, *off_site)
+            .map_err(|error| self.with_last_run(error))?;
+        self.finish(&completed.files, &commit.reply.papers.transcript.transcript)?;
+
+        // Success would tell the operator that the holder whom these flags remove is gone.
+        if !self.change.is_empty() && !self.names_change_of(completed) {
+            return Err(conflict(
+                "the earlier reshare is finished, but the change that these flags name has not begun",
+            )
+            .remedy_is("run the same command again"));
+        }
+        Ok(())
+    }
+
+    fn names_change_of(&self, completed: &CompletedPlan) -> bool {
+        let matches = self.change.matches(&completed.plan, &completed.before);
+        matches.unwrap_or(false)
+    }
+
+    fn with_last_run(&self, error: Error) -> Error {
+        let remedy = format!(
+            "{}. Then run `{}` again",
+            error.remedy().unwrap_or_default(),
+            self.command
+        );
+        error.remedy_is(remedy)
     }
 
     fn finish(&self, files: &ReshareFiles, transcript: &ReshareTranscript) -> Result {
@@ -375,13 +413,28 @@ impl GuidedReshare {
     }
 
     fn cancel(&self) -> Result {
-        let was_open = match self.find_open() {
-            Ok(open) => open.is_some(),
-            Err(error) if error.exit() == ExitKind::Sealed => false,
-            Err(error) => return Err(error),
+        // Holders destroy their new shares on our word. So the authority is asked even if it is sealed, because it refuses
+        // while a failed commit may still take effect.
+        let socket = &self.steps.socket;
+        let was_open = match socket.try_call::<StatusReport>(OperatorOp::ReshareAbort {})? {
+            Ok(_) => true,
+            Err(problem)
+                if matches!(problem.kind(), ProblemType::NotFound | ProblemType::Sealed) =>
+            {
+                false
+            }
+            Err(problem) => {
+                return Err(problem_error(problem)
+                    .context("nothing was cancelled, so the holders keep both their old and their new shares"));
+            }
         };
-        if was_open {
-            driver::abort_open::<ReshareArgs>(&self.steps.socket)?;
+
+        let chain = manifest_chain(socket)?;
+        if ReshareFiles::for_current_epoch(&chain).request.exists() && !was_open {
+            return Err(conflict(
+                "the reshare is already committed, so the holders need their new shares",
+            )
+            .remedy_is(format!("run `{}` to finish it", self.command)));
         }
 
         self.files.remove_request()?;

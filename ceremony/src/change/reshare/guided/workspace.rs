@@ -3,6 +3,7 @@
 //! Their names have the epoch that the reshare begins, so successive reshares can share a directory. The plan is written
 //! first. The request is written before any commit and removed last, so it marks a reshare that is not finished.
 
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed};
@@ -16,6 +17,20 @@ use quorum::ManifestChain;
 use crate::change::outputs::create_directory;
 use crate::keys::paper;
 use crate::unlock::fetch_request::read_text;
+
+/// Keeps other runs out of the current directory while the returned file is open.
+pub(super) fn lock() -> Result<File> {
+    let here = Path::new(".");
+    let directory = File::open(here).map_err(|error| file_error("open", here, &error))?;
+    match directory.try_lock() {
+        Ok(()) => Ok(directory),
+        Err(TryLockError::WouldBlock) => Err(conflict(
+            "another `dta reshare` is running in this directory",
+        )
+        .remedy_is("wait until it has ended, and run the same command again")),
+        Err(TryLockError::Error(error)) => Err(file_error("lock", here, &error)),
+    }
+}
 
 pub(super) struct ReshareFiles {
     pub(super) plan: PathBuf,
