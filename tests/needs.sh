@@ -44,7 +44,7 @@ needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/sof
 needs "root, to become another user" '[ $EUID = 0 ] && setpriv --reuid 47110 --bounding-set=-dac_override true' \
   a_foreign_user_is_turned_away a_monitoring_user_may_only_look root_leaves_no_file_of_its_own a_command_with_sudo_ \
   a_listed_operator_adds_only_ an_operator_without_root_leads_ roots_private_environment_ dev_needs_no_root \
-  an_unreadable_file_for_the_stick_
+  an_unreadable_file_for_the_stick_ links::tests::as_root_ maintenance::shared_directories::
 
 needs "the right to look into other processes (CAP_SYS_PTRACE)" 'setpriv --inh-caps +sys_ptrace true' \
   _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::startup_reads::

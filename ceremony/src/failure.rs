@@ -1,6 +1,5 @@
 //! A ceremony that fails removes what it created, and reports what it could not remove.
 
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
@@ -103,13 +102,10 @@ impl CleanupList {
     /// Removes the share copies of a holder who is starting again.
     pub(crate) fn remove_files(&mut self, paths: &[PathBuf]) -> Result<(), FileError> {
         for path in paths {
-            fs::remove_file(path).or_else(|source| match source.kind() {
-                std::io::ErrorKind::NotFound => Ok(()),
-                _ => Err(FileError::Io {
-                    verb: "remove",
-                    path: path.clone(),
-                    source,
-                }),
+            files::low_level::remove_if_exists(path).map_err(|source| FileError::Io {
+                verb: "remove",
+                path: path.clone(),
+                source,
             })?;
         }
 
@@ -135,7 +131,7 @@ impl CleanupList {
 
     /// Durably creates a directory that only its owner can access, unless it exists.
     pub(crate) fn create_directory(&mut self, path: &Path) -> Result<(), FileError> {
-        match fs::DirBuilder::new().mode(0o700).create(path) {
+        match files::low_level::create_directory(path) {
             Ok(()) => {
                 self.created
                     .push(CreatedResource::Directory(path.to_owned()));
@@ -210,10 +206,14 @@ impl CreatedResource {
             Self::Anchor { names, .. } => Err(format!(
                 "; it cannot unlock anything, and refers to {names}"
             )),
-            Self::File(path) => ignore_not_found(fs::remove_file(path)).map_err(by_hand),
+            Self::File(path) => {
+                ignore_not_found(files::low_level::remove_if_exists(path)).map_err(by_hand)
+            }
             // Not recursive: the directory may have gained files that this ceremony did not create.
             Self::Directory(path) => ignore_not_found(fs::remove_dir(path)).map_err(by_hand),
-            Self::Tree(path) => ignore_not_found(fs::remove_dir_all(path)).map_err(by_hand),
+            Self::Tree(path) => {
+                ignore_not_found(files::low_level::remove_tree(path)).map_err(by_hand)
+            }
         }
     }
 }

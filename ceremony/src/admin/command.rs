@@ -251,7 +251,7 @@ fn run_reset(machine: &MachinePaths, args: &ResetPinArgs) -> Result {
             match (generated, begun) {
                 (Some((path, _)), false) => {
                     // No HSM has received the new PIN.
-                    let _ = std::fs::remove_file(path);
+                    let _ = files::low_level::remove_if_exists(path);
                 }
                 (_, true) => terminal_io::print_diagnostic(
                     "note: ",

@@ -1,6 +1,5 @@
 //! Uses the SO PIN once, from collecting M shares to activating the next set.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use audit::{AuditEvent, AuditLog, LoggedPowers};
@@ -117,7 +116,7 @@ pub fn perform(
 
     for path in unneeded {
         // These shares open nothing, so a failed removal is harmless.
-        let _ = fs::remove_file(path);
+        let _ = base::files::low_level::remove_if_exists(&path);
     }
     done
 }

@@ -1,9 +1,7 @@
 //! The documents (output files) of a change of holders or HSMs: their names, the guard against overwriting, and the
 //! follow-up steps.
 
-use std::fs::DirBuilder;
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
@@ -128,7 +126,7 @@ fn file_contents(
 
 /// Creates the directory with access for its owner only, unless it exists.
 pub(crate) fn create_directory(path: &Path) -> Result {
-    match DirBuilder::new().mode(0o700).create(path) {
+    match files::low_level::create_directory(path) {
         // Otherwise a power cut could lose the directory, and the new shares in it.
         Ok(()) => Ok(files::sync_directory(path)?),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),

@@ -3,7 +3,6 @@
 //! A ceremony reads back only the machine's copy of a share. That copy must stay until a drill has proved the holder's
 //! own, and must not be mistaken for a share of an attempt that was killed.
 
-use std::fs;
 use std::path::Path;
 
 use base::error::{error_chain, failed};
@@ -116,7 +115,7 @@ fn move_into(directory: &Path, file: &Path) -> Result {
     create_directory(directory)?;
     files::ensure_absent(&target)?;
 
-    fs::rename(file, &target).map_err(failed)?;
+    files::low_level::rename(file, &target).map_err(failed)?;
     files::sync_directory(&target)?;
     Ok(files::sync_directory(file)?)
 }

@@ -314,7 +314,7 @@ pub(crate) fn create_own_copy(
     let made = copy.hand_over(written, read_page);
     if let Err(ShareHandOverError::Paper(_) | ShareHandOverError::NotRead(_)) = made {
         for page in written.drain(before..) {
-            let _ = std::fs::remove_file(page);
+            let _ = base::files::low_level::remove_if_exists(&page);
         }
     }
 

@@ -4,9 +4,9 @@
 //! with all its tiles, have been verified. The oldest shard goes first. So every step is safe to repeat after an
 //! interruption.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use base::files::low_level;
@@ -177,9 +177,9 @@ fn copy_to_archive(shard: &LogShard, to: &Path) -> Result<(PathBuf, bool), Archi
 
     // Copy to a draft, so that an interrupted run leaves no partial shard under the final name.
     let draft = to.join(format!("{name}.new"));
-    let copy = || match fs::remove_dir_all(&draft) {
+    let copy = || match low_level::remove_tree(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => DirBuilder::new().mode(0o700).create(&draft),
+        _ => low_level::create_directory(&draft),
     };
     copy().map_err(ArchiveError::io(&draft))?;
     copy_shard(&shard.directory, &draft).map_err(|error| ArchiveError::Copy(Box::new(error)))?;
@@ -189,7 +189,7 @@ fn copy_to_archive(shard: &LogShard, to: &Path) -> Result<(PathBuf, bool), Archi
 
     let publish = || {
         File::open(&draft)?.sync_all()?;
-        fs::rename(&draft, &destination)?;
+        low_level::rename(&draft, &destination)?;
         low_level::sync_parent(&destination)
     };
     publish().map_err(ArchiveError::io(&destination))?;

@@ -1,8 +1,7 @@
 //! Copies a log that is not in use, to rebuild a state directory.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use base::files::low_level;
@@ -21,24 +20,18 @@ use audit::{OpenLogError, VerifierKey};
 /// When a process has the original open, `to` exists, or a file cannot be read or written.
 pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenLogError> {
     let _lock = lock_journal(&from.join(JOURNAL))?;
-    DirBuilder::new()
-        .mode(0o700)
-        .create(to)
-        .map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => OpenLogError::Exists {
-                path: to.to_owned(),
-            },
-            _ => OpenLogError::io(to)(error),
-        })?;
+    low_level::create_directory(to).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => OpenLogError::Exists {
+            path: to.to_owned(),
+        },
+        _ => OpenLogError::io(to)(error),
+    })?;
 
     let shards = shards::find(from, &[]).map_err(OpenLogError::from_path_error)?;
     let mut to_sync = vec![to.to_owned(), to.parent().unwrap_or(to).to_owned()];
     for shard in &shards[..shards.len() - 1] {
         let copy = shard_directory(to, shard.first);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&copy)
+        low_level::create_directories(&copy, low_level::NewFileOwner::Writer)
             .map_err(OpenLogError::io(&copy))?;
         copy_shard(&shard.directory, &copy)?;
         to_sync.extend([copy, to.join(SHARDS)]);
@@ -62,10 +55,7 @@ pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenLogError> {
 
 /// Copies a folder of tiles, skipping files left by a crash.
 fn copy_tiles(from: &Path, to: &Path) -> Result<(), OpenLogError> {
-    DirBuilder::new()
-        .mode(0o700)
-        .create(to)
-        .map_err(OpenLogError::io(to))?;
+    low_level::create_directory(to).map_err(OpenLogError::io(to))?;
 
     for item in fs::read_dir(from).map_err(OpenLogError::io(from))? {
         let item = item.map_err(OpenLogError::io(from))?;

@@ -17,6 +17,7 @@ mod resharing;
 mod restoring;
 mod retired_keys;
 mod scenarios;
+mod shared_directories;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -95,7 +95,7 @@ impl FailedReshare<'_> {
     /// Removes the shares of a set that never took effect. They open nothing, but holders might keep them.
     fn remove_new_shares(&self) {
         for path in self.files {
-            let word = match fs::remove_file(path) {
+            let word = match base::files::low_level::remove_if_exists(path) {
                 Ok(()) => "removed: ",
                 Err(_) => "left: ",
             };

@@ -1,6 +1,5 @@
 //! The files for printing a page: one text and one HTML, with the same base name.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::files::{self, FileVisibility};
@@ -71,7 +70,7 @@ impl PaperShareFiles {
             Ok(()) => Ok(files),
             Err(error) => {
                 // Write both files or neither. Report the original error, even if this removal fails.
-                let _ = fs::remove_file(&files.text);
+                let _ = files::low_level::remove_if_exists(&files.text);
                 Err(error)
             }
         }
@@ -81,7 +80,7 @@ impl PaperShareFiles {
     pub fn remove(&self) {
         for path in self.paths() {
             // The caller reports the original error, not a failed removal.
-            let _ = fs::remove_file(path);
+            let _ = files::low_level::remove_if_exists(path);
         }
     }
 

@@ -6,6 +6,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown, lcho
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use super::links::{self, PinnedPath};
+
 /// Who owns a file that root writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewFileOwner {
@@ -38,14 +40,14 @@ impl NewFileOwner {
 pub fn rewrite(path: &Path, contents: &[u8], owner: NewFileOwner) -> io::Result<()> {
     let (draft, file) = write_draft(path, contents, owner)?;
     file.sync_all()?;
-    fs::rename(draft, path)?;
+    rename(&draft, path)?;
     sync_parent(path)
 }
 
 /// Like [`rewrite`], for a file that can be regenerated. After a power cut it may be old, new or damaged.
 pub fn rewrite_unsynced(path: &Path, contents: &[u8], owner: NewFileOwner) -> io::Result<()> {
     let (draft, _) = write_draft(path, contents, owner)?;
-    fs::rename(draft, path)
+    rename(&draft, path)
 }
 
 fn write_draft(path: &Path, contents: &[u8], owner: NewFileOwner) -> io::Result<(PathBuf, File)> {
@@ -64,7 +66,18 @@ pub fn create_private(path: &Path) -> io::Result<File> {
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(path)
+        .open(&*PinnedPath::new(path)?)
+}
+
+/// Creates a directory with mode 0700. [`io::ErrorKind::AlreadyExists`] also means that the caller may use what is there.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let created = DirBuilder::new()
+        .mode(0o700)
+        .create(&*PinnedPath::new(path)?);
+    if created.is_err() && path.exists() {
+        links::resolve(path)?;
+    }
+    created
 }
 
 /// Durably creates the directory `path` and any missing parents, with mode 0700.
@@ -77,20 +90,22 @@ pub fn create_directories(path: &Path, owner: NewFileOwner) -> io::Result<()> {
 
 fn create_missing(path: &Path, owner: NewFileOwner) -> io::Result<()> {
     if path.is_dir() {
-        return Ok(());
+        return links::resolve(path).map(drop);
     }
     if let Some(above) = path.parent().filter(|above| !above.as_os_str().is_empty()) {
         create_missing(above, owner)?;
     }
 
-    match DirBuilder::new().mode(0o700).create(path) {
+    match create_directory(path) {
         // Another process has just made it.
-        Err(_) if path.is_dir() => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {
+            return Ok(());
+        }
         made => made?,
     }
 
     if let Some((user, group)) = owner.other_than_root(path) {
-        lchown(path, Some(user), Some(group))?;
+        lchown(&*PinnedPath::new(path)?, Some(user), Some(group))?;
     }
     sync_parent(path)
 }
@@ -108,10 +123,17 @@ pub fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
+/// Renames a file or a directory, and replaces what has the new name.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let (from, to) = (PinnedPath::new(from)?, PinnedPath::new(to)?);
+    fs::rename(&from, &to)
+}
+
 /// Renames a file, unless the new name is taken.
 pub fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
-    match fs::hard_link(from, to) {
-        Ok(()) => fs::remove_file(from),
+    let (old, new) = (PinnedPath::new(from)?, PinnedPath::new(to)?);
+    match fs::hard_link(&old, &new) {
+        Ok(()) => fs::remove_file(&old),
         Err(_) => reserve_and_rename(from, to),
     }
 }
@@ -119,16 +141,21 @@ pub fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
 /// For a medium without hard links, such as exFAT. A crash between the two steps leaves an empty file.
 fn reserve_and_rename(from: &Path, to: &Path) -> io::Result<()> {
     create_private(to)?;
-    fs::rename(from, to).inspect_err(|_| {
-        let _ = fs::remove_file(to);
+    rename(from, to).inspect_err(|_| {
+        let _ = remove_if_exists(to);
     })
 }
 
 pub fn remove_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match PinnedPath::new(path).and_then(|pinned| fs::remove_file(&pinned)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         outcome => outcome,
     }
+}
+
+/// Removes a directory with all that it holds.
+pub fn remove_tree(path: &Path) -> io::Result<()> {
+    fs::remove_dir_all(&*PinnedPath::new(path)?)
 }
 
 /// Makes a file, or the names in a directory, durable.

@@ -2,8 +2,10 @@
 //!
 //! A new file is written under a temporary name in the same directory and synced. It is linked to its final name only
 //! if that name is still free. Then the directory is synced. A crash leaves the whole file or none. This module does
-//! not interpret the contents, and never writes through an existing name.
+//! not interpret the contents, and never writes through an existing name. Root [does not follow](links) another user's
+//! link on the way there either.
 
+pub mod links;
 pub mod low_level;
 
 use std::ffi::OsString;
@@ -14,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+use self::links::PinnedPath;
 use self::low_level::parent_directory;
 use crate::text::{self, NotPlainText, ZeroizingText};
 
@@ -156,9 +159,10 @@ fn ensure_valid_name(path: &Path) -> Result<(), FileError> {
         prefix.push("/");
     }
 
+    let pinned = PinnedPath::new(path).map_err(FileError::io("write", path))?;
     tempfile::Builder::new()
         .prefix(&prefix)
-        .make_in(parent_directory(path), |trial| File::create_new(trial))
+        .make_in(parent_directory(&pinned), |trial| File::create_new(trial))
         .map(drop)
         .map_err(FileError::io("write", path))
 }
@@ -183,7 +187,10 @@ pub fn replace(path: &Path, contents: &[u8], visibility: FileVisibility) -> Resu
 /// what root has changed. If `path` is a link, its target is replaced.
 pub fn replace_like(path: &Path, contents: &[u8], like: &Path) -> Result<(), FileError> {
     let metadata = like.metadata().map_err(FileError::io("read", like))?;
-    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let path = match links::resolve(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => path.to_owned(),
+        resolved => resolved.map_err(FileError::io("write", path))?,
+    };
     let draft = DraftFile::with_contents(&path, contents, FileVisibility::Secret)?;
 
     let _ = std::os::unix::fs::fchown(draft.file(), Some(metadata.uid()), Some(metadata.gid()));
@@ -197,6 +204,9 @@ pub fn replace_like(path: &Path, contents: &[u8], like: &Path) -> Result<(), Fil
 #[derive(Debug)]
 pub struct DraftFile {
     staged: tempfile::NamedTempFile,
+    /// The final name. It is dropped after `staged`, whose path depends on it.
+    target: PinnedPath,
+    /// The final name as the caller knows it.
     path: PathBuf,
 }
 
@@ -227,14 +237,19 @@ impl DraftFile {
             options.open(draft)
         };
 
+        let target = PinnedPath::new(path).map_err(FileError::io("write", path))?;
         let staged = tempfile::Builder::new()
             .prefix(Self::PREFIX)
             .rand_bytes(Self::RANDOM_CHARACTERS)
-            .make_in(parent_directory(path), open)
+            .make_in(parent_directory(&target), open)
             .map_err(FileError::io("write", path))?;
 
         let path = path.to_owned();
-        Ok(Self { staged, path })
+        Ok(Self {
+            staged,
+            target,
+            path,
+        })
     }
 
     fn with_contents(
@@ -251,7 +266,7 @@ impl DraftFile {
     /// A whole draft with mode 0600. If root writes it, it belongs to the owner of its directory.
     pub fn for_directory_owner(path: &Path, contents: &[u8]) -> Result<Self, FileError> {
         let draft = Self::with_contents(path, contents, FileVisibility::Secret)?;
-        let taken = low_level::NewFileOwner::DirectoryOwner.apply(draft.file(), path);
+        let taken = low_level::NewFileOwner::DirectoryOwner.apply(draft.file(), &draft.target);
         taken.map_err(|error| draft.write_error(error))?;
         Ok(draft)
     }
@@ -269,9 +284,13 @@ impl DraftFile {
     pub fn create(self) -> Result<(), FileError> {
         self.sync()?;
 
-        let Self { staged, path } = self;
+        let Self {
+            staged,
+            target,
+            path,
+        } = self;
         staged
-            .persist_noclobber(&path)
+            .persist_noclobber(&target)
             .map(drop)
             .or_else(|failed| low_level::rename_to_new(failed.file.path(), &path))
             .map_err(|error| match error.kind() {
@@ -281,16 +300,20 @@ impl DraftFile {
 
         // A caller that is told of a failure must find no file: it may be a secret, and it blocks the next attempt.
         sync_directory(&path).inspect_err(|_| {
-            let _ = std::fs::remove_file(&path);
+            let _ = std::fs::remove_file(&target);
         })
     }
 
     /// Finishes like [`replace`].
     pub fn replace(self) -> Result<(), FileError> {
         self.sync()?;
-        let Self { staged, path } = self;
+        let Self {
+            staged,
+            target,
+            path,
+        } = self;
         staged
-            .persist(&path)
+            .persist(&target)
             .map_err(|failed| FileError::io("write", &path)(failed.error))?;
         sync_directory(&path)
     }

@@ -79,7 +79,7 @@ impl HolderSecrets {
         // This may be the only copy, so check that the new file decrypts before replacing the old one.
         with_stack_wipe(|| key_file::decrypt(path, &encrypted, passphrase.secret()))?;
 
-        let target = path.canonicalize().map_err(|source| FileError::Io {
+        let target = files::links::resolve(path).map_err(|source| FileError::Io {
             verb: "write",
             path: path.to_owned(),
             source,
