@@ -48,7 +48,7 @@ FOUNDING = "init_ceremony dry_pass three_sets share_media guided_setup ceremony/
 UNLOCKING = """unlock remote_unlock answer dismissed_holders rollback_detection log_verification::customers share_media
     secret_leaks unlock_crash_points real_world_input::unprepared_unlock threats"""
 CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare document_names hsm_screens hsm_gone several_hsms
-    answer dismissed_holders holder_page threats containers"""
+    answer dismissed_holders holder_page threats containers histories"""
 JOINING = "splits availability answer holder_page"
 ADMIN = "admin admin_terminal three_sets ceremony/admin ceremony/sets"
 RECOVERY = "recover recover_terminal dismissed_holders ceremony/recover ceremony/recover_log"
@@ -95,7 +95,7 @@ AREAS = [
     Area("login/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
     Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
-    Area(f"{LOGIN_COMMANDS} install/*", LOGIN + " compat tunnel", "rdeps(install)"),
+    Area(f"{LOGIN_COMMANDS} install/*", LOGIN + " compat tunnel histories", "rdeps(install)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony(
         "init", FOUNDING, "ceremony/init_faults ceremony/init_crash_points any_hsm shared_tokens", RECOVERY, REHEARSALS
@@ -112,7 +112,9 @@ AREAS = [
     ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
     ceremony("recover", RECOVERY, "ceremony/recover_kills", REHEARSALS),
     ceremony(
-        "restore", "backup backup_hsms restore_faults forged_state revocations splits compat maintenance", RECOVERY
+        "restore",
+        "backup backup_hsms restore_faults forged_state revocations splits compat maintenance histories",
+        RECOVERY,
     ),
     ceremony("drill", DRILLS),
     ceremony("rehearse", REHEARSALS, "admin"),

@@ -9,7 +9,7 @@ scripts=packaging/scripts
 PATH=$PWD/target/tools:$PATH
 
 # Each of these folders of tests/system is a part. So is each filterset below, and `others` has every remaining test.
-subjects=(api auditing ceremonies groups hsms logins reshares maintenance storage)
+subjects=(api auditing ceremonies groups histories hsms logins reshares maintenance storage)
 declare -A tests=(
   [crates]='all() - binary(system) - package(login) - package(ceremony)'
   [ceremony]='package(ceremony)'

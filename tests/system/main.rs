@@ -15,6 +15,7 @@ mod developers;
 mod groups;
 mod guides;
 mod hardware_keys;
+mod histories;
 mod holder_page;
 mod hsms;
 mod instances;

@@ -52,8 +52,16 @@ impl FullDisk {
         symlink(write.to_string(), self.file("limit")).unwrap();
     }
 
+    /// Like [`Self::fill_at`], but syncs count too, and the process that reaches this number is killed.
+    pub fn kill_at(&self, write: usize) {
+        self.make_room();
+        File::create(self.file("writes")).unwrap();
+        symlink(write.to_string(), self.file("fatal")).unwrap();
+    }
+
     pub fn make_room(&self) {
         let _ = fs::remove_file(self.file("limit"));
+        let _ = fs::remove_file(self.file("fatal"));
     }
 
     /// How many writes were tried since [`Self::fill_at`].
@@ -67,7 +75,7 @@ impl FullDisk {
     }
 
     pub fn allow_syncs(&self) {
-        fs::remove_file(self.file("unsynced")).unwrap();
+        let _ = fs::remove_file(self.file("unsynced"));
     }
 
     fn file(&self, name: &str) -> PathBuf {

@@ -5,6 +5,7 @@
  * DTA_DISK        a directory through which the test steers the disk:
  *   writes    gains a byte for each write
  *   limit     a link to a number: from that write on, counted from 1, every write fails with ENOSPC
+ *   fatal     a link to a number: syncs count as writes too, and the process that makes that one is killed
  *   unsynced  while this file exists, SQLite's write-ahead log takes every write, and every sync of it fails with EIO
  */
 #define _GNU_SOURCE
@@ -12,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -54,15 +56,23 @@ static long count_write(void)
     return number;
 }
 
+/* The number to which a control file links, or 0. */
+static long setting(const char *name)
+{
+    char path[PATH_MAX], number[32] = { 0 };
+    return readlink(control(name, path), number, sizeof number - 1) > 0 ? atol(number) : 0;
+}
+
 static int is_full(int fd)
 {
-    char path[PATH_MAX], limit[32] = { 0 };
     if (!is_named(fd, getenv("DTA_DISK_HOLDS")))
         return 0;
 
-    int has_limit = readlink(control("limit", path), limit, sizeof limit - 1) > 0;
+    long limit = setting("limit"), fatal = setting("fatal");
     long number = count_write();
-    if (!has_limit || number < atol(limit))
+    if (number == fatal)
+        raise(SIGKILL);
+    if (!limit || number < limit)
         return 0;
     errno = ENOSPC;
     return 1;
@@ -71,6 +81,10 @@ static int is_full(int fd)
 static int is_unsynced(int fd)
 {
     char path[PATH_MAX];
+    long fatal = setting("fatal");
+    if (fatal && count_write() == fatal)
+        raise(SIGKILL);
+
     if (!is_named(fd, ".db-wal") || access(control("unsynced", path), F_OK) != 0)
         return 0;
     errno = EIO;

@@ -305,6 +305,11 @@ impl SeededRng {
         Self(seed)
     }
 
+    /// The multiplication sets neighbouring seeds far apart.
+    pub(crate) fn from_seed(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

@@ -1,0 +1,168 @@
+//! The steps of a history, and their generator.
+//!
+//! Any step may follow any other: one that makes no sense is refused by the program, or does nothing. But steps that are
+//! drawn independently would rarely reach a commit, so the generator draws whole tasks, and then disturbs them.
+
+use crate::reshares::reshare_faults::SeededRng;
+
+const TASKS: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Step {
+    /// The operator runs a command.
+    Run(Operation, Luck),
+    /// The holders answer the last request of a reshare.
+    Answer,
+    /// The authority is killed, its disk is repaired, and the holders unlock it again.
+    Restart,
+    /// Like `Restart`, with the spare HSM as the active one.
+    SwitchHsms,
+    /// The off-site disk is missing from now on.
+    Unmount,
+    Mount,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Operation {
+    AddCustomer,
+    /// A backup, and its off-site copy.
+    Backup,
+    /// `dta reshare`, which continues a reshare or else renews the shares.
+    Reshare,
+    /// `dta reshare`, with flags that replace the holder at this place in the set.
+    ReplaceHolder(usize),
+    Cancel,
+    AddHsm,
+    RemoveHsm,
+}
+
+/// What happens during one command.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Luck {
+    Good,
+    /// The command and the authority count their writes and syncs together. The one that reaches this number is killed.
+    KillAt(usize),
+    /// From this write on, the off-site disk is full.
+    FullAt(usize),
+    /// The state's disk takes writes but fails every sync, until the next restart.
+    FailedSync,
+}
+
+pub(super) fn generate(seed: u64) -> Vec<Step> {
+    let mut generator = StepGenerator {
+        rng: SeededRng::from_seed(seed),
+        steps: Vec::new(),
+    };
+    for _ in 0..TASKS {
+        generator.task();
+    }
+    generator.steps
+}
+
+struct StepGenerator {
+    rng: SeededRng,
+    steps: Vec<Step>,
+}
+
+impl StepGenerator {
+    fn task(&mut self) {
+        match self.below(10) {
+            0 => self.run(Operation::AddCustomer),
+            1 | 2 => {
+                self.push(Operation::AddCustomer);
+                self.run(Operation::Backup);
+            }
+            3 | 4 => self.change_hsms(),
+            _ => self.reshare(),
+        }
+    }
+
+    fn reshare(&mut self) {
+        let opening = self.pick_reshare();
+        match self.below(6) {
+            0 => self.run(opening),
+            _ => self.push(opening),
+        }
+        self.steps.push(Step::Answer);
+
+        if self.below(4) == 0 {
+            self.react();
+        }
+        self.run(Operation::Reshare);
+    }
+
+    fn change_hsms(&mut self) {
+        self.run(Operation::AddHsm);
+        if self.below(2) == 0 {
+            self.steps.push(Step::SwitchHsms);
+        }
+        if self.below(3) != 0 {
+            self.run(Operation::RemoveHsm);
+        }
+    }
+
+    /// Runs a command, more often than not with bad luck. The operator then tries a few things, and repairs the fault.
+    fn run(&mut self, operation: Operation) {
+        let (writes, off_site_writes) = operation.writes();
+        let (luck, repair) = match self.below(10) {
+            0..=2 => return self.push(operation),
+            3..=5 => (Luck::KillAt(1 + self.below(writes)), Some(Step::Restart)),
+            6 | 7 => (Luck::FullAt(1 + self.below(off_site_writes)), None),
+            8 => (Luck::FailedSync, Some(Step::Restart)),
+            _ => {
+                self.steps.push(Step::Unmount);
+                (Luck::Good, Some(Step::Mount))
+            }
+        };
+
+        self.steps.push(Step::Run(operation, luck));
+        for _ in 0..self.below(3) {
+            self.react();
+        }
+        self.steps.extend(repair);
+        if self.below(2) == 0 {
+            self.react();
+        }
+    }
+
+    /// What an operator may try after a surprise.
+    fn react(&mut self) {
+        match self.below(8) {
+            0 | 1 => self.push(Operation::Cancel),
+            2..=4 => {
+                let operation = self.pick_reshare();
+                self.push(operation);
+            }
+            5 => self.push(Operation::Backup),
+            6 => self.push(Operation::AddCustomer),
+            _ => self.steps.push(Step::Restart),
+        }
+    }
+
+    fn pick_reshare(&mut self) -> Operation {
+        match self.below(2) {
+            0 => Operation::Reshare,
+            _ => Operation::ReplaceHolder(self.below(3)),
+        }
+    }
+
+    fn push(&mut self, operation: Operation) {
+        self.steps.push(Step::Run(operation, Luck::Good));
+    }
+
+    fn below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.rng.below(bound as u64)).unwrap()
+    }
+}
+
+impl Operation {
+    /// About how many writes and syncs this makes in all, and how many writes to the off-site disk. Bad luck that is due
+    /// after the last one never comes.
+    fn writes(self) -> (usize, usize) {
+        match self {
+            Self::AddCustomer | Self::Cancel | Self::ReplaceHolder(_) => (40, 1),
+            Self::Backup => (120, 20),
+            Self::Reshare | Self::AddHsm | Self::RemoveHsm => (150, 40),
+        }
+    }
+}
