@@ -410,9 +410,12 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
         // Scripts wait for this older spelling after they have put a backup in place, so an alarm must not fail it.
         UserSubcommand::Status => super::login::serving_status(verifier_args).map(drop),
         UserSubcommand::Backup { out } => super::login::back_up(verifier_args, &out),
-        UserSubcommand::Restore { file, unverified } => {
-            install::restore_database(&verifier_args.path()?, &file, unverified)
-        }
+        UserSubcommand::Restore { file, unverified } => install::restore_database(
+            &verifier_args.path()?,
+            &file,
+            unverified,
+            login::NewerRestrictions::Keep,
+        ),
         UserSubcommand::Upkeep(command) => command.run(verifier_args),
     }
 }

@@ -648,6 +648,12 @@ impl InstanceChecker<'_> {
                 "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
             ),
             Some(cluster_sync::OTHER_KEY_REASON) => self.record(FindingLevel::Fail, DoctorTopic::Service, cluster_sync::OTHER_KEY, cluster_sync::OTHER_KEY_REMEDY),
+            Some(verifier::degraded::ROLLED_BACK) => self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Service,
+                "nobody can sign in, because the database was rolled back",
+                "repeat the lost changes, and run `dta login acknowledge`",
+            ),
             Some(_) if !counts.waiting_for.is_empty() => self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Service,

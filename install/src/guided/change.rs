@@ -41,7 +41,7 @@ const ENDPOINT_KEYS: [&str; 5] = [
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta login change north.answer\n  \
     dta login change south.answer --remove north\n  \
-    dta login change east.answer west.answer --stolen")]
+    dta login change east.answer west.answer --stolen --since 2030-01-31")]
 pub struct LoginChangeArgs {
     /// Files with the output of `dta customer accept` from each new or changed D-TA. Each may be a complete email.
     #[arg(value_name = "ANSWER")]
@@ -64,9 +64,13 @@ pub struct LoginChangeArgs {
     #[arg(long)]
     pub(super) stolen: bool,
     /// With --stolen: the earliest possible time of the compromise, as 2030-01-31 or 2030-01-31T06:00:00Z. Devices that
-    /// were added after that time are revoked. Without a time, the devices added in the last 30 days are only listed.
+    /// were added or used since then are revoked, as by `dta login clean` [default: ask].
     #[arg(long, value_name = "TIME", value_parser = suspect_devices::parse_past_time, requires = "stolen", conflicts_with = "from")]
     pub(super) since: Option<login::Seconds>,
+    /// With --stolen: only a copy of the keys has leaked, and no attacker was on a machine of the login service. Devices
+    /// that were merely used since the compromise are then kept.
+    #[arg(long, requires = "stolen", conflicts_with = "from")]
+    pub(super) no_break_in: bool,
     /// When rotating keys: the file for a new recovery key [default after a compromise, or if no recovery key exists:
     /// NAME-NUMBER.recovery-key].
     #[arg(long, value_name = "FILE")]

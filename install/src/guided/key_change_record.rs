@@ -48,6 +48,9 @@ pub(super) struct ConfirmedKeyChange {
     /// When the theft may have happened. The devices that were added since are revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) stolen_since: Option<Seconds>,
+    /// When the operator agreed, by which time the machines were clean again. An earlier release did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) agreed_at: Option<Seconds>,
     pub(super) is_finished: bool,
 }
 
@@ -87,13 +90,13 @@ impl UnsuspendedCustomer {
 }
 
 impl ConfirmedKeyChange {
-    /// The devices that an attacker may have added, at a verifier that has the new keys.
-    pub(super) fn suspects<'a>(&self, config: &'a Config) -> SuspectDevices<'a> {
-        SuspectDevices {
+    /// After a theft: the devices that an attacker may have added, at a verifier that has the new keys.
+    pub(super) fn suspects<'a>(&self, config: &'a Config) -> Option<SuspectDevices<'a>> {
+        Some(SuspectDevices {
             config,
-            since: self.stolen_since,
+            since: self.stolen_since?,
             has_new_keys: true,
-        }
+        })
     }
 }
 

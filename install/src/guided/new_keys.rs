@@ -21,7 +21,7 @@ use login::id_tokens::IdTokenKey;
 use login::{DeviceState, MINUTE, Seconds};
 use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
 use login_server::verifier::operator::{LoginOperatorRequest, UserView};
-use login_server::verifier::{Config, PreviousKeyConfig, VerifierStatus, call_verifier};
+use login_server::verifier::{Config, PreviousKeyConfig, VerifierStatus, call_verifier, now};
 use server_support::process::run_blocking;
 use toml_edit::{DocumentMut, Item, value};
 use wire::api::CustomerStatus;
@@ -32,7 +32,7 @@ use super::change::{LoginChangeArgs, MembershipChange, describe_threshold};
 use super::key_change_record::{
     ConfirmedKeyChange, KeyChangeRecord, PENDING_KEY_FILE, UnsuspendedCustomer,
 };
-use super::suspect_devices::{self, SuspectDevices};
+use super::suspect_devices::{self, BreakInCleanup, SuspectDevices};
 use crate::backup::{self, recovery_key};
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::RegistrationAnswer;
@@ -114,19 +114,12 @@ pub(super) fn change(
         .remedy_is(format!("request new keys with `{REQUEST_COMMAND}`")));
     }
 
-    // The operator may learn the time of the theft only after the first run.
-    if args.since.is_some() && args.since != agreed.stolen_since {
-        agreed.stolen_since = args.since;
-        call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
-
-        terminal_io::mirror_until_prompt(!args.yes);
-        agreed.suspects(&config).preview()?;
-        confirm(
-            args.yes,
-            "Revoke the devices that were added since then?",
-            "nothing more was revoked",
-        )?;
-
+    // The operator may learn after the first run that the theft was earlier.
+    let is_settled = agreed
+        .stolen_since
+        .is_some_and(|known| args.since.is_none_or(|since| since == known));
+    if was_stolen && !is_settled {
+        revoke_after_the_change(&config, &mut agreed, args)?;
         key_change.agreed = Some(agreed.clone());
         key_change.save(instance)?;
     }
@@ -145,8 +138,7 @@ pub(super) fn change(
         .map_err(create_error(&instance.etc(PENDING_KEY_FILE)))?;
 
     reload_and_wait(instance, &config)?;
-    if was_stolen {
-        let suspects = agreed.suspects(&config);
+    if let Some(suspects) = agreed.suspects(&config) {
         suspects.revoke()?;
         suspects.report()?;
     }
@@ -193,6 +185,33 @@ pub(super) fn change(
     change.ensure_off_site_backup()
 }
 
+/// Takes a new time for the theft once the new keys are in effect, and cleans up until the time of their change.
+fn revoke_after_the_change(
+    config: &Config,
+    agreed: &mut ConfirmedKeyChange,
+    args: &LoginChangeArgs,
+) -> Result {
+    call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
+    terminal_io::mirror_until_prompt(!args.yes);
+    let suspects = SuspectDevices {
+        config,
+        since: suspect_devices::ask_theft_time(args)?,
+        has_new_keys: true,
+    };
+    let cleanup = BreakInCleanup::new(args, &suspects, agreed.agreed_at);
+
+    suspects.preview()?;
+    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
+    confirm(
+        args.yes,
+        "Revoke these devices?",
+        "nothing more was revoked",
+    )?;
+
+    agreed.stolen_since = Some(suspects.since);
+    cleanup.iter().try_for_each(BreakInCleanup::run)
+}
+
 /// Checks the answers, asks the operator, and writes the new keys into the instance's files.
 fn switch_keys(
     instance: &Instance,
@@ -221,16 +240,19 @@ fn switch_keys(
     print_consequences(&config, &status, is_stolen, threshold);
     print_wrapped("note: ", &key_change.key_age_note(instance));
 
-    let suspects = SuspectDevices {
+    let stolen_since = is_stolen
+        .then(|| suspect_devices::ask_theft_time(args))
+        .transpose()?;
+    let suspects = stolen_since.map(|since| SuspectDevices {
         config: &config,
-        since: if is_stolen {
-            suspect_devices::ask_theft_time(args)?
-        } else {
-            None
-        },
+        since,
         has_new_keys: false,
-    };
-    suspects.preview()?;
+    });
+    let cleanup = suspects
+        .as_ref()
+        .and_then(|suspects| BreakInCleanup::new(args, suspects, None));
+    suspects.iter().try_for_each(SuspectDevices::preview)?;
+    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
     confirm(
         args.yes,
         "Has each operator confirmed their fingerprint, and do you replace all keys?",
@@ -266,14 +288,16 @@ fn switch_keys(
         command: hash_command(args, key_change)?.0,
         threshold,
         to_suspend,
-        stolen_since: suspects.since,
+        stolen_since,
+        agreed_at: Some(now()),
         is_finished: false,
     };
     key_change.agreed = Some(agreed.clone());
     key_change.save(instance)?;
 
     // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
-    suspects.revoke()?;
+    cleanup.iter().try_for_each(BreakInCleanup::run)?;
+    suspects.iter().try_for_each(SuspectDevices::revoke)?;
 
     // A timer may back the new keys up as soon as they are here.
     if let Some(file) = recovery_key {
@@ -838,8 +862,8 @@ fn print_summary(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChan
     let dtas = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
     let last_day = config.previous.as_ref().map(|old| old.last_day.to_string());
     if is_json() {
-        let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
-        let added = was_stolen.then(|| agreed.suspects(config).owners());
+        print_jwks_step(agreed);
+        let added = agreed.suspects(config).map(|suspects| suspects.owners());
         return print_json(&serde_json::json!({
             "added_since": added.transpose()?,
             "dtas": dtas,
@@ -875,6 +899,7 @@ fn print_next_steps(config: &Config, agreed: &ConfirmedKeyChange) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let open = status.logs.unwrap_or_default().findings.unsuspended;
 
+    print_jwks_step(agreed);
     for UnsuspendedCustomer { dta, customer, .. } in &agreed.to_suspend {
         let customer = base::paths::shell_quote(Path::new(customer));
         let next = format!(
@@ -898,6 +923,16 @@ fn print_next_steps(config: &Config, agreed: &ConfirmedKeyChange) -> Result {
         print_wrapped("Next: ", &next);
     }
     Ok(())
+}
+
+fn print_jwks_step(agreed: &ConfirmedKeyChange) {
+    if agreed.stolen_since.is_some() {
+        print_wrapped(
+            "Next: ",
+            "have every application fetch the keys from /jwks again. Until then, it accepts ID tokens that the \
+             attacker has signed.",
+        );
+    }
 }
 
 /// The users with a device under the old key that a D-TA lists, and that nobody has revoked here.

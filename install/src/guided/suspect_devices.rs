@@ -1,21 +1,22 @@
-//! The devices that an attacker may have added with stolen keys. New keys alone would not revoke them: they would move
-//! like any other device.
+//! The devices that an attacker may have added with stolen keys, or captured at the portal. New keys alone would not
+//! revoke them: they would move like any other device, and the attacker would choose the new PIN.
 
 use std::collections::HashSet;
 
 use base::Result;
-use cli_support::confirmation::{CONSENT, is_interactive};
-use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use login::api::DeviceView;
 use login::email::format_time;
-use login::{DAY, DeviceState, Seconds};
+use login::{DeviceState, Seconds};
 use login_server::verifier::operator::{LoginOperatorRequest, UserView};
-use login_server::verifier::{Config, call_verifier, now};
+use login_server::verifier::{Config, call_verifier, now, status_text};
 
 use super::change::LoginChangeArgs;
 
-/// How far back the list goes if nobody knows when the theft was.
-const RECENT_DAYS: Seconds = 30;
+const THEFT_TIME: RequiredInput = RequiredInput {
+    what: "the earliest time at which the keys may have been stolen",
+    remedy: "pass --stolen --since TIME. If you are not sure, choose an earlier time",
+};
 
 pub(super) fn parse_past_time(text: &str) -> Result<Seconds, &'static str> {
     match base::time::parse_since(text)?.unix_seconds().cast_signed() {
@@ -24,37 +25,93 @@ pub(super) fn parse_past_time(text: &str) -> Result<Seconds, &'static str> {
     }
 }
 
-/// The earliest time at which the theft may have happened, if the operator knows it.
-pub(super) fn ask_theft_time(args: &LoginChangeArgs) -> Result<Option<Seconds>> {
-    if args.since.is_some() || args.yes || !is_interactive() {
-        return Ok(args.since);
+/// The earliest time at which the theft may have happened.
+pub(super) fn ask_theft_time(args: &LoginChangeArgs) -> Result<Seconds> {
+    if let Some(since) = args.since {
+        return Ok(since);
     }
 
+    THEFT_TIME.ensure_can_ask()?;
     print_wrapped(
         "",
-        "\nWhat is the earliest time at which the keys may have been stolen? Devices that were added since then \
-         will be revoked. If you do not know, press Enter, and the recent ones will only be listed.",
+        "\nWhat is the earliest time at which the keys may have been stolen? If you are not sure, choose an earlier \
+         time. You will see which devices that revokes.",
     );
     loop {
         let typed = terminal_io::ask(
             "Day or time (YYYY-MM-DD, or YYYY-MM-DD HH:MM UTC): ",
-            CONSENT,
+            THEFT_TIME,
         )?;
-        if typed.is_empty() {
-            return Ok(None);
-        }
         match parse_past_time(&typed) {
-            Ok(time) => return Ok(Some(time)),
+            Ok(time) => return Ok(time),
             Err(mistake) => terminal_io::print_error(&mistake, None),
         }
+    }
+}
+
+/// The clean-up of `dta login clean`. An attacker who took the keys from a machine also had its portal.
+pub(super) struct BreakInCleanup<'a> {
+    config: &'a Config,
+    since: Seconds,
+    /// `None` for the moment of the clean-up.
+    until: Option<Seconds>,
+}
+
+impl<'a> BreakInCleanup<'a> {
+    /// `None` if the operator rules out a break-in.
+    pub(super) fn new(
+        args: &LoginChangeArgs,
+        suspects: &SuspectDevices<'a>,
+        until: Option<Seconds>,
+    ) -> Option<Self> {
+        (!args.no_break_in).then_some(Self {
+            config: suspects.config,
+            since: suspects.since,
+            until,
+        })
+    }
+
+    /// Shows what [`Self::run`] would do.
+    pub(super) fn preview(&self) -> Result {
+        print_devices(&self.clean(true)?, "used", self.since, "will be revoked");
+        print_wrapped(
+            "note: ",
+            "an attacker on a machine of the login service may have captured the PIN of each device that was used. \
+             If you are sure that nobody was on one, pass --stolen --no-break-in, and those devices are kept.",
+        );
+
+        let status = call_verifier(self.config, &LoginOperatorRequest::Status)?;
+        if let Some(warning) = status_text::lost_events_warning(&status, self.since) {
+            print_wrapped("warning: ", &warning);
+        }
+        Ok(())
+    }
+
+    pub(super) fn run(&self) -> Result {
+        print_devices(&self.clean(false)?, "used", self.since, "are revoked");
+        print_wrapped(
+            "Next: ",
+            "once the keys are changed, undo what the attacker has granted, give the applications new secrets, and \
+             invite those users again (docs/guide/login/break-in.md, from step 3).",
+        );
+        Ok(())
+    }
+
+    fn clean(&self, dry_run: bool) -> Result<Vec<UserView>> {
+        let request = LoginOperatorRequest::Clean {
+            from: self.since,
+            to: self.until.unwrap_or_else(now).max(self.since),
+            dry_run,
+        };
+        call_verifier(self.config, &request)
     }
 }
 
 /// The devices that were added under the stolen keys since the theft, and those that descend from them.
 pub(super) struct SuspectDevices<'a> {
     pub(super) config: &'a Config,
-    /// When the theft may have happened. Without a time, nothing is revoked.
-    pub(super) since: Option<Seconds>,
+    /// When the theft may have happened.
+    pub(super) since: Seconds,
     /// Whether the verifier has taken the new keys.
     pub(super) has_new_keys: bool,
 }
@@ -62,17 +119,11 @@ pub(super) struct SuspectDevices<'a> {
 impl SuspectDevices<'_> {
     /// Shows what [`Self::revoke`] would do.
     pub(super) fn preview(&self) -> Result {
-        if self.since.is_some() {
-            self.print(&self.owners()?, "will be revoked");
-        }
+        print_devices(&self.owners()?, "added", self.since, "will be revoked");
         Ok(())
     }
 
     pub(super) fn revoke(&self) -> Result {
-        if self.since.is_none() {
-            return Ok(());
-        }
-
         // A device can add another until it is revoked, so look again until there is no new one.
         let mut revoked = HashSet::new();
         loop {
@@ -103,22 +154,13 @@ impl SuspectDevices<'_> {
 
     /// Lists the devices after [`Self::revoke`], and says what is left to do.
     pub(super) fn report(&self) -> Result {
-        let (fate, next) = match self.since {
-            Some(_) => (
-                "are revoked",
-                "run `dta user invite` for each owner who needs such a device.",
-            ),
-            None => (
-                "are NOT revoked",
-                "ask each owner, and revoke any unknown device with `dta user revoke`. To revoke all devices added \
-                 since a given day, run `dta login change --stolen --since DAY`.",
-            ),
-        };
-
         let owners = self.owners()?;
-        self.print(&owners, fate);
+        print_devices(&owners, "added", self.since, "are revoked");
         if !owners.is_empty() {
-            print_wrapped("Next: ", next);
+            print_wrapped(
+                "Next: ",
+                "run `dta user invite` for each owner who needs such a device.",
+            );
         }
         Ok(())
     }
@@ -127,38 +169,33 @@ impl SuspectDevices<'_> {
     pub(super) fn owners(&self) -> Result<Vec<UserView>> {
         let mut owners: Vec<UserView> = call_verifier(self.config, &LoginOperatorRequest::List)?;
         for UserView { devices, .. } in &mut owners {
-            keep_added_since(devices, self.earliest(), self.has_new_keys);
-            devices.retain(|one| {
-                may_log_in_again(one) || self.since.is_some() && one.state == DeviceState::Revoked
-            });
+            keep_added_since(devices, self.since, self.has_new_keys);
+            devices.retain(|one| may_log_in_again(one) || one.state == DeviceState::Revoked);
         }
 
         owners.retain(|owner| !owner.devices.is_empty());
         Ok(owners)
     }
+}
 
-    fn earliest(&self) -> Seconds {
-        self.since.unwrap_or_else(|| now() - RECENT_DAYS * DAY)
+/// Lists the devices that were "added" or "used" since that time, and their `fate`.
+fn print_devices(owners: &[UserView], how: &str, since: Seconds, fate: &str) {
+    let since = format_time(since);
+    if owners.is_empty() {
+        return terminal_io::print_line(&format!("No working device was {how} since {since}."));
     }
 
-    fn print(&self, owners: &[UserView], fate: &str) {
-        let since = format_time(self.earliest());
-        if owners.is_empty() {
-            return terminal_io::print_line(&format!("No device in use was added since {since}."));
-        }
-
-        terminal_io::print_line(&format!(
-            "The devices that were added since {since} {fate}:"
-        ));
-        for UserView { user, devices, .. } in owners {
-            for device in devices {
-                let id = device.identity.to_string();
-                let added = format_time(device.enrolled_at);
-                terminal_io::print_line(&format!(
-                    "  {:<24} {id:.12}  {added}  {}",
-                    user.name, device.label
-                ));
-            }
+    terminal_io::print_line(&format!(
+        "The devices that were {how} since {since} {fate}:"
+    ));
+    for UserView { user, devices, .. } in owners {
+        for device in devices {
+            let id = device.identity.to_string();
+            let added = format_time(device.enrolled_at);
+            terminal_io::print_line(&format!(
+                "  {:<24} {id:.12}  {added}  {}",
+                user.name, device.label
+            ));
         }
     }
 }

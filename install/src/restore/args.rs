@@ -143,6 +143,10 @@ pub(super) struct LoginRestoreArgs {
     /// lost.
     #[arg(long, conflicts_with = "recovery_key")]
     pub(super) unverified: bool,
+    /// For a database file: do not carry over who was disabled or removed, which groups were taken away, and which devices
+    /// have ended in the login.db that is replaced.
+    #[arg(long, conflicts_with_all = ["recovery_key", "check"])]
+    pub(super) discard_restrictions: bool,
     /// For a database file: the login service's verifier.toml [default: $DTA_LOGIN_CONFIG].
     #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root", "recovery_key"], help_heading = BY_PATH_HEADING)]
     pub(super) config: Option<PathBuf>,

@@ -8,7 +8,7 @@ use base::plural::pluralise;
 use cli_support::confirmation::confirm;
 use cli_support::terminal_io;
 use cli_support::{Instance, InstanceKind, RESTORE_MARKER, output};
-use login::{BackupTrust, LoginRestoreReport};
+use login::{BackupTrust, LoginRestoreReport, NewerRestrictions};
 use login_server::verifier::{LoadedVerifierConfig, database};
 
 use super::args::{PostgresArgs, RestoreArgs};
@@ -17,7 +17,12 @@ use super::backup_source::BackupSource;
 /// Whether the operator wants only the database. One file of a backup folder means the whole login service, unless that
 /// is already on this machine.
 pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> bool {
-    if source.configuration.is_none() || args.login.unverified || args.login.config.is_some() {
+    let flags = &args.login;
+    if source.configuration.is_none()
+        || flags.unverified
+        || flags.discard_restrictions
+        || flags.config.is_some()
+    {
         return true;
     }
     let is_here = explicit_config(args).is_some() || has_login(args);
@@ -92,15 +97,25 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         &question,
         "nothing was changed",
     )?;
-    restore_database(&config, &source.state, flags.unverified)
+    let restrictions = match flags.discard_restrictions {
+        true => NewerRestrictions::Discard,
+        false => NewerRestrictions::Keep,
+    };
+    restore_database(&config, &source.state, flags.unverified, restrictions)
 }
 
 /// Puts `file` in the place of the database of the stopped verifier that `config` configures.
-pub fn restore_database(config: &Path, file: &Path, is_unverified: bool) -> Result {
+pub fn restore_database(
+    config: &Path,
+    file: &Path,
+    is_unverified: bool,
+    restrictions: NewerRestrictions,
+) -> Result {
     let restored = database::restore(
         &LoadedVerifierConfig::read(config)?,
         file,
         trust(is_unverified),
+        restrictions,
     )?;
     output::print(&restored, print_summary)
 }
@@ -138,6 +153,21 @@ fn print_summary(restored: &LoginRestoreReport) {
             "If the login service's keys were rotated since this backup, devices that were revoked before that \
              change can sign in again. Revoke them, and check that the old customer is suspended \
              (docs/guide/operations/restore.md).",
+        );
+    }
+
+    let carried = &restored.carried_over;
+    if !carried.users.is_empty() {
+        note(&format!(
+            "These users keep the restrictions that the previous database had for them or their devices: {}. To \
+             drop those, restore again with --discard-restrictions.",
+            carried.users.join(", ")
+        ));
+    }
+    if carried.incomplete {
+        note(
+            "warning: the previous database could not be read in full, so users who were disabled and devices that \
+             were locked since the backup may sign in again. Disable and revoke them again",
         );
     }
 

@@ -10,7 +10,7 @@ use cli_support::output::is_json;
 use cli_support::settings::{self, ensure_same_file_content};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, VERIFIER_USER};
-use login::{BackupTrust, LoginDatabase};
+use login::{BackupTrust, LoginDatabase, NewerRestrictions};
 use login_server::verifier::{self, LoadedVerifierConfig, database};
 use serde_json::json;
 
@@ -106,7 +106,13 @@ impl InstanceRestore<'_> {
                     &instance.unit("verifier"),
                 ],
             )?;
-            let users = database::restore(&loaded, &self.source.state, BackupTrust::Macs)?.users;
+            let users = database::restore(
+                &loaded,
+                &self.source.state,
+                BackupTrust::Macs,
+                NewerRestrictions::Keep,
+            )?
+            .users;
             terminal_io::print_line(&format!(
                 "The database is restored, with {}.",
                 pluralise(users, "user")

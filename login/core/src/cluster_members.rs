@@ -27,6 +27,8 @@ pub struct VerifierDetails {
     pub keeps_notes: bool,
     /// Whether the verifier checks a packed value against the device's identity or an approval, and not only by its MAC.
     pub checks_packed: bool,
+    /// Whether the verifier gives each of its restrictions a generation, by which the others' anchors learn of it.
+    pub numbers_restrictions: bool,
 }
 
 /// A verifier, as it last reported.

@@ -112,6 +112,21 @@ impl LoginEventKind {
         self.into()
     }
 
+    /// Whether the event takes a right away, which would return if a rollback lost it. A D-TA repeats what it has blocked.
+    pub(crate) fn is_restriction(self) -> bool {
+        matches!(
+            self,
+            Self::UserDisabled
+                | Self::UserRemoved
+                | Self::AppChanged
+                | Self::AppRemoved
+                | Self::Removed
+                | Self::Revoked
+                | Self::RevokedHere
+                | Self::Locked
+        )
+    }
+
     fn sentence(self) -> &'static str {
         match self {
             Self::UserAdded => "{user} was added",

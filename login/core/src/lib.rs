@@ -72,8 +72,9 @@ pub use proof::pin_attempts::SuccessfulLogin;
 pub use records::{DailyLoginCounts, DeviceState, LoginEvent, User, UserFilter, UserStatusFilter};
 pub use secrets::{MacKey, SecretText, random};
 pub use store::{
-    BackupTrust, ConnectionLimit, DatabaseLocation, DatabaseStartupState, JobLease, LoginDatabase,
-    LoginRestoreReport, PostgresDurability, RollbackAlarm, StateDirHistory, UndeliveredCounts,
+    BackupTrust, CarriedRestrictions, ConnectionLimit, DatabaseLocation, DatabaseStartupState,
+    JobLease, LoginDatabase, LoginRestoreReport, NewerRestrictions, PostgresDurability,
+    RollbackAlarm, StateDirHistory, UndeliveredCounts,
 };
 
 /// Seconds since 1970, or a number of seconds.

@@ -28,7 +28,7 @@ pub struct User {
     pub family_name: Option<String>,
     /// What the operator's directory knows this person by, whatever their name.
     pub stable_id: Option<String>,
-    /// An import has disabled the user, so the next one that lists them enables them.
+    /// An import has disabled the user, so the next one that lists their stable id enables them.
     #[serde(default, rename = "unlisted", with = "whether")]
     pub(crate) unlisted_at: Option<Seconds>,
 }

@@ -40,7 +40,8 @@ pub(crate) enum MaintenanceCommand {
     /// After a portal was compromised, revoke every device that was invited, enrolled or used during the compromise.
     ///
     /// Also ends the sessions and invitations created before the compromise ended, and moves the PIN page to a path
-    /// that no browser has cached.
+    /// that no browser has cached. If the events of that time have expired, it revokes every device that existed then,
+    /// and was used then or later.
     #[command(
         after_help = "Example: dta login clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
     )]
@@ -137,6 +138,12 @@ impl MaintenanceCommand {
                 Err(Error::new(ExitKind::Usage, "--from is after --to"))
             }
             Self::Clean { from, to, dry_run } => {
+                let status =
+                    call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
+                if let Some(warning) = status_text::lost_events_warning(&status, from) {
+                    eprintln!("warning: {warning}");
+                }
+
                 let print = |all: &Vec<_>| report::print_cleanup(all, dry_run);
                 verifier_args
                     .call_and_print(&LoginOperatorRequest::Clean { from, to, dry_run }, print)

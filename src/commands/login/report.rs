@@ -85,7 +85,7 @@ pub(crate) fn print_user(
     let state = match (user.is_disabled(), user.is_unlisted()) {
         (false, _) => "",
         (true, false) => " (disabled)",
-        (true, true) => " (disabled) until an import lists them again",
+        (true, true) => " (disabled) because an import did not list them",
     };
     println!("{}{state}", user.name);
     println!("  sub     {}", user.id);
@@ -489,6 +489,12 @@ pub(crate) fn ensure_serving(status: &VerifierStatus) -> base::Result {
             None => Ok(()),
         };
     };
+
+    if let Some(alarm) = status.counts.rollback.filter(|alarm| alarm.halts) {
+        return Err(
+            failed(status_text::rollback_alarm(&alarm)).remedy_is(status_text::CHECK_LOST_CHANGES)
+        );
+    }
 
     let cluster_members = status.cluster.iter().flat_map(|cluster| &cluster.verifiers);
     let serving = Vec::from_iter(

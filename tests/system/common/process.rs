@@ -290,3 +290,10 @@ pub fn free_port() -> u16 {
         }
     }
 }
+
+/// Waits for the next second, and returns it as a command takes it. All that has happened so far is earlier.
+pub fn next_second() -> String {
+    let next = base::time::unix_seconds() + 1;
+    wait_for("the next second", || base::time::unix_seconds() >= next);
+    base::time::Timestamp::from_unix_millis(next * 1_000).to_string()
+}

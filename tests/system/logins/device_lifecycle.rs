@@ -142,6 +142,7 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     }
     instance.dtas.iter_mut().for_each(|dta| dta.proxy = None);
     instance.start_verifier();
+    instance.run("login acknowledge --yes").ok();
     assert!(
         instance
             .log_in("alice", "pin")

@@ -127,7 +127,9 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
     instance.verifier = None;
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
     instance.empty_postgres();
-    instance.run("user restore night.db").ok();
+    instance
+        .run("restore night.db --root . --discard-restrictions")
+        .ok();
     instance.start_verifier();
     wait_for("two whole lists", || instance.run("user status").code == 0);
     assert_eq!(instance.json("user status")["waiting_for"], json!([]));

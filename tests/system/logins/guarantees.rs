@@ -137,7 +137,9 @@ fn a_revocation_that_only_a_restored_d_ta_knows_and_cannot_name_still_blocks() {
     one.start_authority();
     one.unlock(&[1]);
     instance.empty_postgres();
-    instance.run("user restore night.db").ok();
+    instance
+        .run("restore night.db --root . --discard-restrictions")
+        .ok();
     instance.start_verifier();
     wait_for("both whole lists", || instance.run("user status").code == 0);
     assert!(instance.log_in("ann", "pin").failed(4).contains("revoked"));

@@ -457,6 +457,11 @@ fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_l
     behind.sql("postgres", "SELECT pg_promote()");
     assert_eq!(behind.sql("login", "SELECT state FROM device"), "active");
     std::os::unix::fs::symlink(behind.path(".s.PGSQL.5432"), socket.join(".s.PGSQL.5432")).unwrap();
+    wait_for("the alarm", || {
+        let status = instance.run("user status").stderr;
+        status.contains("dta login acknowledge")
+    });
+    instance.run("login acknowledge --yes").ok();
     let mut browser = TestPortalClient::new(&instance);
     wait_for("the revocation", || {
         let refusal = lost.sign_in(&mut browser, None).unwrap_err();

@@ -30,6 +30,8 @@ enum Step {
     BackUp,
     /// The change that a rollback loses: one adds a user, and leaves a mark.
     Change,
+    /// A change that takes a right away: one disables a user.
+    Restrict,
     PutBack,
     PutBackWithAnchor,
     PutBackBackup,
@@ -47,13 +49,15 @@ enum Step {
 enum Outcome {
     /// Everybody is signed out, and the alarm is raised.
     Alarm,
+    /// The same, and nobody can sign in until the alarm is acknowledged.
+    Halt,
     /// Everybody is signed out. The operator has asked for it, so there is no alarm.
     Restored,
     /// Nobody is signed out, and there is no alarm.
     Quiet,
 }
 
-use Outcome::{Alarm, Quiet, Restored};
+use Outcome::{Alarm, Halt, Quiet, Restored};
 use Step::*;
 
 #[test]
@@ -64,6 +68,7 @@ fn a_rollback_of_sqlite_raises_the_alarm() {
         ("a restart", &[StopOne, StartOne, KillOne, StartOne], Quiet),
         ("an older file", &[StopOne, Copy, StartOne, Change, StopOne, PutBack, StartOne], Alarm),
         ("a backup by hand, after a kill", &[BackUp, Change, KillOne, PutBackBackup, StartOne], Alarm),
+        ("a lost restriction", &[BackUp, Change, Restrict, KillOne, PutBackBackup, StartOne], Halt),
         ("dta restore", &[BackUp, Change, StopOne, RestoreBackup, StartOne], Restored),
         ("limit: the whole directory", &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, StartOne], Quiet),
         ("the whole directory, and dta restore",
@@ -80,6 +85,7 @@ fn a_rollback_of_postgres_raises_the_alarm_on_one_machine_and_on_a_spare() {
         ("a crash of the server", &[StartServer], Quiet),
         ("a power cut", &[KillOne, StartServer, TimePasses, StartOne], Quiet),
         ("under the running verifier", &[Copy, Change, PutBack], Alarm),
+        ("a lost restriction", &[Copy, Change, Restrict, PutBack], Halt),
         ("under the stopped verifier", &[Copy, Change, StopOne, PutBack, StartOne], Alarm),
         ("dta restore", &[BackUp, Change, StopOne, RestoreBackup, StartOne], Restored),
     ]);
@@ -92,7 +98,8 @@ fn a_rollback_of_postgres_raises_the_alarm_on_one_machine_and_on_a_spare() {
         ("the server stops between the machines",
             &[StopTwo, ShutDownServer, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
         ("a power cut of all", &[KillTwo, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
-        ("a new pod in a fail-over", &[KillTwo, WipeTwo, KillOne, StartServer, StartTwo, StartOne], Quiet),
+        ("a new pod in a fail-over", &[KillTwo, WipeTwo, StartServer, StartTwo], Quiet),
+        ("a new machine, and a recent copy", &[StopTwo, WipeTwo, Copy, Change, KillOne, PutBack, StartTwo], Alarm),
         ("a cold spare", &[StopTwo, Copy, Change, KillOne, PutBack, StartTwo], Alarm),
         ("a new pod", &[StopTwo, WipeTwo, Copy, Change, KillOne, PutBack, TimePasses, StartTwo], Alarm),
         ("a cold spare, and a copy from while all were stopped",
@@ -137,6 +144,11 @@ impl Deployment {
                 self.take(*step);
             }
 
+            if *expected == Halt {
+                self.check_halt(case);
+                continue;
+            }
+
             await_health(&self.instance, self.serving_port(), 200);
             let alarm = self.status()["rollback"].take();
             let outcome = match (browser.is_signed_in(), alarm.is_null()) {
@@ -154,6 +166,29 @@ impl Deployment {
                 self.check_and_acknowledge(&alarm);
             }
         }
+    }
+
+    /// Nobody signs in, not even after a restart, and the status names the remedy.
+    fn check_halt(&mut self, case: &str) {
+        wait_for(case, || {
+            let status = self.instance.run("user status").stderr;
+            status.contains("dta login acknowledge")
+        });
+        self.take(StartOne);
+        wait_for("the D-TAs' lists", || {
+            self.status()["waiting_for"] == serde_json::json!([])
+        });
+        await_health(&self.instance, self.instance.port, 503);
+        let mut browser = TestPortalClient::new(&self.instance);
+        let refusal = self.phone.sign_in(&mut browser, None).unwrap_err();
+        assert_eq!(refusal.status, 503, "{case}");
+        assert_eq!(self.status()["reason"], "rolled-back", "{case}");
+        let findings = self.instance.run("doctor --root .").stdout;
+        assert!(findings.contains("nobody can sign in"), "{findings}");
+
+        self.instance.run("login acknowledge --yes").ok();
+        await_health(&self.instance, self.instance.port, 200);
+        self.phone.sign_in(&mut browser, None).unwrap();
     }
 
     /// The alarm shows everywhere, survives a restart, and ends only when it is acknowledged.
@@ -235,6 +270,11 @@ impl Deployment {
                 // On PostgreSQL the status leaves a mark, as each minute does.
                 instance.run("user status");
             }
+            Restrict => drop(
+                instance
+                    .run(&format!("user disable user{}", self.case_number))
+                    .ok(),
+            ),
             PutBack if instance.postgres.is_some() => {
                 let cluster = instance.postgres.as_mut().unwrap();
                 let old = self.base_backup.take().unwrap();

@@ -6,7 +6,7 @@ use crate::common::clock::FakeClock;
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::portal_client::TestPortalClient;
-use crate::common::process::wait_for;
+use crate::common::process::{next_second, wait_for};
 use crate::common::shell_commands::assert_contains;
 
 /// Has an attacker fetch a share at the first D-TA, and waits for the alarm.
@@ -103,7 +103,10 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
         dta.sh(&format!("dta customer suspend login; {accept}"))
             .ok();
     }
-    let change = "login change one.answer two.answer --root . --yes";
+    let since = next_second();
+    let change = &format!(
+        "login change one.answer two.answer --root . --yes --stolen --since {since} --no-break-in"
+    );
     assert_contains(instance.run(change).failed(6), "login change --from");
     await_health(&instance, instance.port, 503);
     let secret = other

@@ -179,7 +179,10 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
         super::stolen_key::use_stolen_key(&instance);
         // An anchor that is ahead of the database raises the other alarm.
         instance.verifier = None;
-        instance.write("var/lib/dta-login/login/login.anchor", "9000000000000\n0\n");
+        instance.write(
+            "var/lib/dta-login/login/login.anchor",
+            "9000000000000\n0\n0\n",
+        );
         instance.start_verifier();
         wait_for("the lists", || instance.run("user status").code == 0);
     }

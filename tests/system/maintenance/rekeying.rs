@@ -10,6 +10,7 @@ use install::registration::RegistrationAnswer;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::*;
+use crate::common::process::next_second;
 use crate::common::pty::{Pty, PtyOptions};
 use crate::guides::read_guide;
 
@@ -63,14 +64,12 @@ impl DeployedMachine {
 
     /// Gives kim `../planted.device`, as an intruder at the verifier could. Returns a time after all other enrolments.
     fn gets_a_planted_device(&self) -> String {
-        let since = base::time::unix_seconds() + 1;
-        wait_for("the next second", || base::time::unix_seconds() >= since);
-
+        let since = next_second();
         self.sh("mv ../kim.device ../own.device").ok();
         self.enrol("invite", "kim");
         self.sh("cd ..; mv kim.device planted.device; mv own.device kim.device")
             .ok();
-        base::time::Timestamp::from_unix_millis(since * 1_000).to_string()
+        since
     }
 
     /// At a terminal, the change asks for the time of the theft, and revokes nothing without consent.
@@ -85,6 +84,7 @@ impl DeployedMachine {
             .filter(|word| !["dta", "--yes"].contains(word));
         let mut terminal = Pty::start(place, &Vec::from_iter(words));
 
+        terminal.answer("UTC): ", "").expect("expected a day");
         terminal
             .answer("UTC): ", "last week")
             .expect("expected a day");
@@ -259,6 +259,7 @@ fn six_commands_after_a_theft(
     let alone = change.replace("../west.answer", "--remove west");
     assert_output_contains(login.sh(&alone).failed(2), "only 1 would be left");
 
+    assert_output_contains(login.sh(&change).failed(2), "--stolen --since TIME");
     login.asks_when(&change, &since);
     login.dies_writing(
         "etc/dta/login/signing-key.new",
@@ -271,12 +272,13 @@ fn six_commands_after_a_theft(
         "users can sign in",
         "keys were deleted",
     ] {
-        login.interrupt(&format!("{change} --since {since}"), step);
+        login.interrupt(&format!("{change} --since {since} --no-break-in"), step);
         login.lets_lee_in_after_a_restart();
         assert_output_contains(login.log_in("planted").failed(4), "revoked");
     }
     let printed = login.sh(&change).ok();
     assert_output_contains(&printed, "are revoked: kim");
+    assert_output_contains(&printed, "fetch the keys from /jwks again");
     assert_output_contains(&printed, "login-2.recovery-key off this machine");
     assert!(!printed.contains("customer suspend"), "{printed}");
     login
@@ -388,16 +390,22 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
     assert_ne!(login.sh(ask).ok(), early);
     east.answer();
     west.answer();
-    let printed = login.sh(change).ok();
+
+    // The alarm implies a theft, and so a time is needed. Of the two older devices, only kim's is used after it.
+    assert_output_contains(login.sh(change).failed(2), "--stolen --since TIME");
+    let since = next_second();
+    login.log_in("kim").ok();
+    let printed = login.sh(&format!("{change} --stolen --since {since}")).ok();
     assert_output_contains(&printed, "gets a new PIN");
     assert_output_contains(&printed, "`dta customer suspend localhost`");
     // The thief may have signed for a further key, which a revocation leaves.
     login.warns_of("localhost at east, localhost at west");
     east.sh("dta customer show localhost-3").ok();
-    assert_output_contains(&printed, "are NOT revoked: kim");
+    assert_output_contains(&printed, "are revoked: kim");
+    assert_output_contains(login.log_in("kim").failed(4), "revoked");
     login.moves_with_a_new_pin("lee");
 
-    // The time of the theft may come out only after a device has moved.
+    // An earlier time of the theft may come out only after a device has moved.
     login
         .sh("dta login request --root . --permit-days 9 >../longer.request")
         .ok();
@@ -451,7 +459,10 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
     east.answer();
     west.answer();
 
-    let change = "dta login change ../east.answer ../west.answer --stolen --root . --yes";
+    let change = &format!(
+        "dta login change ../east.answer ../west.answer --stolen --since {} --root . --yes",
+        next_second()
+    );
     let earlier = operator_protocol::holder::x25519::generate().to_string();
     write_private(
         &login.root.join("login-2.recovery-key"),
@@ -518,9 +529,11 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
         .ok();
     east.answer();
     west.answer();
-    login
-        .sh(&as_typed_here("dta login change east.answer west.answer"))
-        .ok();
+    let change = format!(
+        "dta login change east.answer west.answer --stolen --since {}",
+        next_second()
+    );
+    login.sh(&as_typed_here(&change)).ok();
     login
         .sh(&format!("dta user revoke kim --all {VERIFIER}"))
         .ok();
@@ -570,6 +583,7 @@ fn a_group_of_three_gets_new_keys_in_eleven_commands() {
     let mut commands = commands_in(&login.is_robbed());
     assert_eq!(commands.len() + members.len(), 11);
     let change = as_typed_here(&commands.pop().unwrap().1);
+    let change = format!("{change} --since {} --no-break-in", next_second());
     for (machine, command) in &commands {
         let machine = dtas.iter().chain([&login]).find(|one| one.name == *machine);
         machine.unwrap().sh(&as_typed_here(command)).ok();

@@ -143,6 +143,7 @@ fn agreement(to_suspend: Vec<UnsuspendedCustomer>) -> ConfirmedKeyChange {
         threshold: None,
         to_suspend,
         stolen_since: None,
+        agreed_at: None,
         is_finished: false,
     }
 }

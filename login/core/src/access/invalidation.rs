@@ -78,6 +78,9 @@ impl LoginContext<'_> {
         if old.groups == new.groups {
             return Ok(());
         }
+        if old.groups.iter().any(|group| !new.is_in(group)) {
+            self.store.note_restriction();
+        }
 
         // The gate refuses these tokens already, but would accept them again if the user rejoined the group.
         for app in &self.settings.apps {

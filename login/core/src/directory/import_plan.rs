@@ -33,7 +33,7 @@ pub struct ImportChanges {
     pub added: Vec<String>,
     pub changed: Vec<String>,
     pub disabled: Vec<String>,
-    /// The users who are enabled again, after an earlier import had disabled them.
+    /// The users whom an earlier import had disabled, and who have returned with the same stable id.
     pub enabled: Vec<String>,
     /// Listed, but disabled by an operator, whom an import does not overrule.
     pub still_disabled: Vec<String>,
@@ -525,6 +525,13 @@ fn identify_users<'u>(
                  were only renamed, pass --force. Otherwise remove the existing user with `dta user remove`",
                 person.name, user.name
             )),
+            // A newcomer can have a leaver's name, address and given name, so only a stable id or an operator can tell.
+            Some(user) if user.is_unlisted() => Err(format!(
+                "the imported entry {} may be a different person from the existing user with that name, who had \
+                 left the list, and no stable id matches them. If it is a different person, remove the existing \
+                 user with `dta user remove`. Otherwise run `dta user enable`, and import again",
+                user.name
+            )),
             Some(user) if may_be_another(user, person) => Err(format!(
                 "the imported entry {0} may be a different person from the existing user with that name, because \
                  the entry changes {1}. If it is a different person, remove the existing user with `dta user \
@@ -557,11 +564,9 @@ fn may_be_another(user: &User, person: &UserUpdate) -> bool {
     let is_called_otherwise = first_name(user)
         .zip(first_name(&new))
         .is_some_and(|(old, new)| old != new);
-    // The list may have had an id for the leaver too, on a line that was left out as disabled.
-    let has_other_id = user.is_unlisted() && user.stable_id != person.stable_id;
 
     match user.is_disabled() {
-        true => has_moved || is_called_otherwise || has_other_id,
+        true => has_moved || is_called_otherwise,
         false => has_moved && is_called_otherwise,
     }
 }

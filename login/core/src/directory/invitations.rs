@@ -73,7 +73,10 @@ impl LoginContext<'_> {
         self.with_user_lock(user, |_| {
             let email = self.held_email(&self.store.user(user)?, by_mail);
             self.store.end_codes(CodeSelector::Enrolments(&[user]))?;
-            self.store.lift_withdrawal(user)?;
+            // Somebody else may read that mailbox, and an invitation that goes another way says nothing about it.
+            if email.is_some() {
+                self.store.lift_withdrawal(user)?;
+            }
             self.create_invitation(inviter, user, lifetime, email, InvitationOptions::default())
         })
     }
@@ -138,6 +141,17 @@ impl LoginContext<'_> {
             InvitationOptions::default(),
         )?;
         Ok(true)
+    }
+
+    /// Ends the user's invitations and passwords. If there was an invitation, or the user has never enrolled, no further one
+    /// goes to that mailbox unless staff send it. The caller holds the user's lock.
+    pub(super) fn withdraw_invitations(&self, user: UserId) -> Result<()> {
+        let is_invited = (self.store.single_uses_of(user)?.iter())
+            .any(|code| code.purpose == CodePurpose::Enrol && code.made_by.device().is_none());
+        if is_invited || !self.store.has_enrolled(user)? {
+            self.store.record_withdrawn(user)?;
+        }
+        self.end_codes_of(&[user])
     }
 
     /// An outbox email that the caller sends itself.
@@ -251,6 +265,11 @@ impl LoginContext<'_> {
     ) -> Result<Result<OutboxEmail, &'static str>> {
         if self.store.user(user)?.is_disabled() {
             return Ok(Err("the user is disabled"));
+        }
+        if self.store.is_withdrawn(user)? {
+            return Ok(Err(
+                "the user's invitation was withdrawn, so only staff can invite them again",
+            ));
         }
         let Some(invitable) = none_if_refused(locked.invitable(&Inviter::Mail))? else {
             return Ok(Err(

@@ -61,10 +61,7 @@ impl LoginContext<'_> {
             };
 
             let chosen: Vec<_> = if wanted.is_empty() {
-                self.end_codes_of(&[user.id])?;
-                if all.is_empty() {
-                    self.store.record_withdrawn(user.id)?;
-                }
+                self.withdraw_invitations(user.id)?;
                 all.iter().filter(|one| may_end(one)).collect()
             } else {
                 wanted.iter().map(find).collect::<Result<_>>()?
@@ -96,10 +93,13 @@ impl LoginContext<'_> {
                 self.store.end_sessions(SessionSelector::BegunUntil(to))?;
                 self.store.end_codes(CodeSelector::MadeUntil(to))?;
                 self.store.rotate_epoch()?;
+                self.store.note_restriction();
 
                 let mut ended = Vec::new();
-                for user in self.store.users_active_since(from)? {
-                    let exposed = self.exposed_devices(user, from, to)?;
+                let is_blind = self.store.was_restored_from_before(from)?;
+                let active_since = if is_blind { 0 } else { from };
+                for user in self.store.users_active_since(active_since)? {
+                    let exposed = self.exposed_devices(user, from, to, is_blind)?;
                     let (user, before) = (self.store.user(user)?, self.devices(user)?);
                     exposed.iter().try_for_each(|device| {
                         self.remove_or_revoke(*device, DeviceEndReason::Lost)
@@ -413,13 +413,26 @@ impl LoginContext<'_> {
             .try_for_each(|one| self.remove_or_revoke(one, reason))
     }
 
-    /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since.
-    fn exposed_devices(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
+    /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since. A
+    /// database that `is_blind` to the period rules out no device that worked then.
+    fn exposed_devices(
+        &self,
+        user: UserId,
+        from: Seconds,
+        to: Seconds,
+        is_blind: bool,
+    ) -> Result<Vec<DeviceId>> {
         let all = self.store.devices_of(&[user])?;
         let tried = self.store.devices_tried(user, from, to)?;
-        let has_gap =
-            self.store
-                .has_event(user, LoginEventKind::EventsDropped, from - from % DAY, to)?;
+        // Where the events have expired or were summed up, any device that existed may have been used.
+        let has_expired = !self.store.has_events_until(from)?;
+        let has_gap = has_expired
+            || (self.store).has_event(
+                user,
+                LoginEventKind::EventsDropped,
+                from - from % DAY,
+                to,
+            )?;
 
         let was_seen = |device: &DeviceRecord| {
             let was_used =
@@ -427,6 +440,8 @@ impl LoginContext<'_> {
             (device.invited_at <= to && device.enrolled_at >= from)
                 || device.last_login.is_some_and(was_used)
                 || tried.contains(&device.identity)
+                || (has_expired && device.enrolled_at <= to && device.wrong_in_a_row > 0)
+                || (is_blind && device.enrolled_at <= to && device.state.is_shown_to_owner())
         };
 
         let descendants = ancestors(&all, |device| device.enrolled_at >= from, was_seen);

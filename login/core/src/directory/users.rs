@@ -342,7 +342,11 @@ impl LoginContext<'_> {
             Some(old) => {
                 self.apply_user_change(old, &user)?;
                 // The earlier invitation may have gone to the wrong address, so an import invites the new one.
-                if old.email != user.email {
+                // Another spelling of the same mailbox does not lift a withdrawal.
+                let is_same_mailbox = user.email.as_ref().is_some_and(|new| old.has_address(new));
+                if old.email != user.email
+                    && !(is_same_mailbox && self.store.is_withdrawn(user.id)?)
+                {
                     self.store.forget_invited(user.id)?;
                 }
                 self.record_changed_user(old, &user)?;

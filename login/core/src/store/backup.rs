@@ -8,6 +8,7 @@ use serde::Serialize;
 use sql::{TransactionAccess, TransactionEnd};
 use tempfile::TempPath;
 
+use super::carry_over::{CarriedRestrictions, NewerRestrictions};
 use super::database::{DatabaseLocation, LoginDatabase};
 use super::rollback_alarm::ROLLBACK_ALARM_ROW;
 use super::row_key::RowMacKey;
@@ -38,6 +39,8 @@ pub struct LoginRestoreReport {
     pub verified: bool,
     /// Where the `login.db` that was there is now.
     pub replaced: Option<PathBuf>,
+    /// What was carried over from it.
+    pub carried_over: CarriedRestrictions,
 }
 
 impl LoginDatabase {
@@ -48,6 +51,7 @@ impl LoginDatabase {
         location: DatabaseLocation<'_>,
         backup: &Path,
         trust: BackupTrust,
+        restrictions: NewerRestrictions,
         settings: &LoginSettings,
         now: Seconds,
     ) -> Result<LoginRestoreReport> {
@@ -76,16 +80,36 @@ impl LoginDatabase {
             store.key = Arc::new(RowMacKey::new());
         }
 
-        let alarms = Self::unacknowledged_alarms(&state_dir, settings).unwrap_or_default();
-        store.exclusively(|| {
+        let previous =
+            (!state_dir.is_empty()).then(|| Self::from_file(&state_dir.path(DATABASE_FILE)));
+        let previous_store = previous
+            .iter()
+            .flatten()
+            .find_map(|it| it.readable_store(settings).ok());
+        let alarms = previous_store
+            .as_ref()
+            .and_then(LoginStore::unacknowledged_alarms);
+        let carried_over = store.exclusively(|| {
             store.raise_generation_above(state_dir.generation_floor())?;
             store.mark_restored(settings, now)?;
             store.delete_transient_rows()?;
-            for alarm in &alarms {
+            for alarm in alarms.iter().flatten() {
                 store.put(alarm)?;
             }
-            store.rekey_rows(&store.key, settings)
+            store.rekey_rows(&store.key, settings)?;
+
+            match (restrictions, &previous_store) {
+                (NewerRestrictions::Keep, Some(newer)) => store.carry_restrictions_from(newer, now),
+                (NewerRestrictions::Keep, None) => Ok(CarriedRestrictions {
+                    users: Vec::new(),
+                    incomplete: previous.is_some(),
+                }),
+                (NewerRestrictions::Discard, _) => Ok(CarriedRestrictions::default()),
+            }
         })?;
+        drop(previous_store);
+        drop(previous);
+
         let users = store.count_enabled_users()?;
         let generation = store.generation()?;
 
@@ -108,24 +132,23 @@ impl LoginDatabase {
             users,
             verified,
             replaced,
+            carried_over,
         })
     }
 
-    /// The rows with the open alarms of the `login.db` that a restore replaces. A database that is damaged or has other
-    /// keys gives none.
-    fn unacknowledged_alarms(
-        state_dir: &LoginStateDir,
-        settings: &LoginSettings,
-    ) -> Option<Vec<InstanceValue>> {
-        if state_dir.is_empty() {
-            return None;
-        }
-        let replaced = Self::from_file(&state_dir.path(DATABASE_FILE)).ok()?;
-        let mut replaced = replaced.unchecked_store().ok()?;
-        replaced.verify_sqlite_schema().ok()?;
-        replaced.load_row_key(settings).ok()?;
+    /// The store of a `login.db` that a restore replaces. This fails if the file is damaged or has other keys.
+    fn readable_store(&self, settings: &LoginSettings) -> Result<LoginStore<'_>> {
+        let mut store = self.unchecked_store()?;
+        store.verify_sqlite_schema()?;
+        store.load_row_key(settings)?;
+        Ok(store)
+    }
+}
 
-        let findings: DtaLogFindings = replaced
+impl LoginStore<'_> {
+    /// The rows with the open alarms, as far as they can be read.
+    fn unacknowledged_alarms(&self) -> Option<Vec<InstanceValue>> {
+        let findings: DtaLogFindings = self
             .instance_value(LOG_COMPARISON_ROW)
             .ok()?
             .unwrap_or_default();
@@ -136,12 +159,10 @@ impl LoginDatabase {
 
         let rows = names
             .iter()
-            .filter_map(|name| replaced.select_one_by("name", name).ok()?);
+            .filter_map(|name| self.select_one_by("name", name).ok()?);
         Some(rows.collect())
     }
-}
 
-impl LoginStore<'_> {
     /// Copies one moment of the database, and checks every row, so that nobody keeps a backup that cannot be restored.
     /// Returns the file, which has no name any more, and its length.
     pub(crate) fn backup(&self, settings: &LoginSettings) -> Result<(File, u64)> {

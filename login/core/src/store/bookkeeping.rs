@@ -110,6 +110,9 @@ impl LoginStore<'_> {
             for event in events {
                 self.log_after_commit(event, at, address);
             }
+            if events.iter().any(|event| event.kind.is_restriction()) {
+                self.note_restriction();
+            }
             Ok(())
         })
     }
@@ -240,6 +243,19 @@ impl LoginStore<'_> {
         Ok(!self
             .query_column::<bool>(sql, &[&user, &kind.name(), &from, &to])?
             .is_empty())
+    }
+
+    /// Whether an event from `time` or earlier is left. Events expire oldest first, so then no later one has expired.
+    pub(crate) fn has_events_until(&self, time: Seconds) -> Result<bool> {
+        let oldest: Option<Seconds> = self.query_value("SELECT min(at) FROM event", &[])?;
+        Ok(oldest.is_some_and(|oldest| oldest <= time))
+    }
+
+    /// Whether the database was put back after `time`, in a state that has no event from `time` on.
+    pub(crate) fn was_restored_from_before(&self, time: Seconds) -> Result<bool> {
+        let sql = "SELECT count(*) FROM meta WHERE restored_at > ?1
+                   AND NOT EXISTS (SELECT 1 FROM event WHERE at >= ?1 AND at < restored_at)";
+        self.query_value(sql, &[&time])
     }
 
     /// The user's devices on which a PIN was typed in that period, right or wrong.

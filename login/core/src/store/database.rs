@@ -65,6 +65,8 @@ pub struct LoginDatabase {
     is_renewing: AtomicBool,
     /// The last era of PostgreSQL in which the database was found not to have been rolled back.
     verified_era: Mutex<Option<DatabaseEra>>,
+    /// The last era in which no rollback was found to stop the sign-ins. Only a new era can stop them again.
+    pub(super) serving_era: Mutex<Option<DatabaseEra>>,
     /// The era of PostgreSQL in which this process last left a mark.
     pub(super) marked_era: Mutex<Option<DatabaseEra>>,
     /// A row was forged, so the next check reads them all.
@@ -169,7 +171,8 @@ impl LoginDatabase {
         }
 
         // First, because a commit raises the anchor after the database.
-        let anchored = state_dir.generation();
+        let anchor = state_dir.anchor();
+        let anchored = anchor.generation;
         let mut store = self.unchecked_store()?;
         store.event_log = settings.event_log;
         let era = lock(&self.key).0;
@@ -187,10 +190,15 @@ impl LoginDatabase {
 
         store.adopt_head(head, settings)?;
         if self.is_shared() && *lock(&self.verified_era) != Some(head.era) {
-            if store.was_rolled_back(anchored)? {
+            if store.was_rolled_back(anchor)? {
                 return Err(rollback_error());
             }
             *lock(&self.verified_era) = Some(head.era);
+        }
+
+        // If the verifier that made a restriction is lost together with its commit, this one must know.
+        if self.is_shared() && head.generation > anchored {
+            store.follow_generation(head.generation)?;
         }
 
         Ok(store)
@@ -204,6 +212,7 @@ impl LoginDatabase {
             key: Mutex::new((DatabaseEra(random()), Arc::new(RowMacKey::new()))),
             is_renewing: AtomicBool::default(),
             verified_era: Mutex::default(),
+            serving_era: Mutex::default(),
             marked_era: Mutex::default(),
             needs_full_check: AtomicBool::default(),
             has_foreign_schema: AtomicBool::default(),
@@ -221,6 +230,7 @@ impl LoginDatabase {
             era: RefCell::default(),
             epoch: Cell::new(None),
             locked: RefCell::default(),
+            is_restricting: Cell::default(),
             event_log: None,
             pending_events: RefCell::default(),
         })

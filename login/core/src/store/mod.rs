@@ -14,13 +14,15 @@
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
 //! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `undelivered` | how many logouts and emails were given up |
+//! | `restrictions` | whether what was lost took a right away |
 //! | `rollback_alarm` | what follows when either database has gone back |
 //! | `event_log` | the events as lines of JSON, for a SIEM |
-//! | `backup` | backup and restore |
+//! | `backup`, `carry_over` | backup and restore |
 
 mod app_sessions;
 mod backup;
 mod bookkeeping;
+mod carry_over;
 mod cluster_members;
 mod columns;
 mod console_emails;
@@ -34,6 +36,7 @@ mod pending_requests;
 mod pin_attempt_refunds;
 mod postgres;
 mod postgres_catalogue;
+mod restrictions;
 mod rollback_alarm;
 mod rollback_marks;
 mod row_key;
@@ -55,6 +58,7 @@ use sql::{PendingCommit, SqlSession, SqlValue, TransactionAccess, TransactionEnd
 pub(crate) use self::app_sessions::AppSession;
 pub use self::backup::{BackupTrust, LoginRestoreReport};
 pub(crate) use self::bookkeeping::{NewLoginEvent, UsageQuota};
+pub use self::carry_over::{CarriedRestrictions, NewerRestrictions};
 pub use self::cluster_members::JobLease;
 use self::columns::{FromColumn, SqlParams, ToColumn, column, to_columns};
 pub use self::database::{DatabaseLocation, DatabaseStartupState, LoginDatabase, StateDirHistory};
@@ -89,6 +93,8 @@ pub(crate) struct LoginStore<'d> {
     epoch: Cell<Option<PageEpoch>>,
     /// The users whom the open transaction has locked.
     locked: RefCell<Vec<UserId>>,
+    /// Whether the open transaction takes a right away.
+    is_restricting: Cell<bool>,
     /// Receives each committed event, if events are logged.
     event_log: Option<fn(&str)>,
     /// The events to log if the open transaction commits.
@@ -151,8 +157,10 @@ impl LoginStore<'_> {
 
         self.locked.take();
         self.pending_events.take();
+        self.is_restricting.take();
 
         let mut lines = Vec::new();
+        let mut restriction = None;
         let outcome: Result<()> = self.sql.transaction(access, end, || {
             // A restore or a migration may have had the exclusive lock since the decision began.
             if self.head.is_some() && self.is_shared() {
@@ -162,6 +170,10 @@ impl LoginStore<'_> {
                 return Err(LoginRefusal::Unavailable.into());
             }
             work()?;
+            // A database that is being opened or restored has no anchor yet.
+            if self.is_restricting.get() && self.head.is_some() && end == TransactionEnd::Commit {
+                restriction = Some(self.number_restriction()?);
+            }
             lines = self.take_event_lines()?;
             Ok(())
         });
@@ -174,7 +186,12 @@ impl LoginStore<'_> {
                 log(line);
             }
         }
-        outcome
+        outcome?;
+
+        match restriction.filter(|_| self.is_shared()) {
+            Some(generation) => (self.database.state_dir()).anchor_mark(generation, generation),
+            None => Ok(()),
+        }
     }
 
     /// Only for a transaction that grants nothing until a later, durable one uses what it has written. A crash then loses

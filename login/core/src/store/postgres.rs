@@ -118,24 +118,25 @@ impl LoginDatabase {
         settings: &LoginSettings,
         starting: Option<&str>,
     ) -> Result<bool> {
-        let anchored = self.state_dir().generation();
+        let anchor = self.state_dir().anchor();
+        let anchored = anchor.generation;
         let mut store = self.unchecked_store()?;
         let head = store.postgres_head()?;
         store.adopt_head(head, settings)?;
         store.event_log = settings.event_log;
 
         let caught_up = store.upgrade_postgres().and_then(|()| {
-            let is_older = store.was_rolled_back(anchored)?
+            let is_older = store.was_rolled_back(anchor)?
                 || starting.map_or(Ok(false), |name| store.lacks_witness(name, anchored))?;
             if !is_older {
                 return Ok(false);
             }
             store.verify_all_rows()?;
             store.exclusively(|| {
-                store.mark_rolled_back(settings, head.now, store.lost_since(anchored)?)?;
-                store.forget_marks()?;
+                let halts = store.may_lack_restriction(anchor, starting)?;
+                store.mark_rolled_back(settings, head.now, store.lost_since(anchored)?, halts)?;
                 store.begin_era()?;
-                store.leap_generation(anchored).map(|()| true)
+                store.restart_marks(anchored, halts).map(|()| true)
             })
         });
 

@@ -1,5 +1,6 @@
 //! The alarm that a detected rollback raises for all verifiers, until an operator acknowledges it.
 
+use base::sync::lock;
 use serde::{Deserialize, Serialize};
 
 use super::{LoginStore, NewLoginEvent};
@@ -17,6 +18,9 @@ pub struct RollbackAlarm {
     pub detected_at: Seconds,
     /// Changes from this time on may be lost. `None` if the database does not show when it was last used.
     pub lost_since: Option<Seconds>,
+    /// The lost changes may have taken a right away, so nobody can sign in until the alarm is acknowledged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub halts: bool,
 }
 
 impl RollbackAlarm {
@@ -30,6 +34,20 @@ impl RollbackAlarm {
 }
 
 impl LoginContext<'_> {
+    /// Whether an alarm that [halts](RollbackAlarm::halts) is open. The database is asked only until there is none.
+    pub fn is_halted(&self) -> Result<bool> {
+        let serving_era = &self.store.database.serving_era;
+        if *lock(serving_era) == Some(self.era()) {
+            return Ok(false);
+        }
+
+        let is_halted = (self.store.rollback_alarm()?).is_some_and(|alarm| alarm.halts);
+        if !is_halted {
+            *lock(serving_era) = Some(self.era());
+        }
+        Ok(is_halted)
+    }
+
     /// Ends the alarm, unless another rollback was detected after the operator saw `shown`.
     pub fn acknowledge_rollback(&self, shown: RollbackAlarm) -> Result<()> {
         self.atomically(|| {
@@ -62,14 +80,17 @@ impl LoginStore<'_> {
         settings: &LoginSettings,
         now: Seconds,
         mut lost_since: Option<Seconds>,
+        mut halts: bool,
     ) -> Result<()> {
         // An alarm that is still open may reach further back.
         if let Some(open) = self.rollback_alarm()? {
             lost_since = lost_since.min(open.lost_since);
+            halts |= open.halts;
         }
         let alarm = RollbackAlarm {
             detected_at: now,
             lost_since,
+            halts,
         };
 
         self.mark_restored(settings, now)?;

@@ -1,13 +1,15 @@
 //! The marks by which a verifier detects a rollback of PostgreSQL.
 //!
-//! | what happened | the witness |
-//! |---|---|
-//! | a dump was loaded | the row `origin` names the transaction and the table that wrote it. A copy of the row lies in another transaction. This needs no disk |
-//! | older files of the server were started | `meta.generation` is below this machine's anchor |
-//! | the same, and another verifier has worked on since | the first mark of each era leaps ahead, and the row `gaps` keeps the generations that it skipped. This machine's anchor is among them |
-//! | the same, and only a verifier that was away is left | none. [`DatabaseHistoryEnd::suggests_rollback`] decides by how the database's history ends |
+//! Each verifier leaves a mark once a minute, and with each restriction. Counting every commit would make all verifiers
+//! wait for one row. Every running verifier anchors the newest mark.
 //!
-//! Counting every commit would make all verifiers wait for one row. So each verifier leaves a mark once a minute.
+//! | the database | what shows it |
+//! |---|---|
+//! | lacks the mark in this machine's anchor | `meta.generation` is lower. Or another verifier has worked on since: the first mark of each era leaps ahead, and the row `gaps` keeps the generations that it skipped |
+//! | is a copy | the rows of the last mark lie in another transaction, table or database |
+//! | may have had a later mark, which this machine has missed | nothing. [`DatabaseHistoryEnd::suggests_rollback`] decides by how its history ends |
+//!
+//! Only the first proves a loss, and `restrictions` then decides whether people may still sign in.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,35 +19,46 @@ use serde::{Deserialize, Serialize};
 
 use super::LoginStore;
 use super::cluster_members::HEARTBEAT_TIMEOUT;
+use super::state_dir::DatabaseAnchor;
 use crate::cluster_members::{ClusterMember, STOPPED};
 use crate::{Error, Result, Seconds};
 
 const ORIGIN_ROW: &str = "origin";
 const GAPS_ROW: &str = "gaps";
 /// A verifier that stays down for more starts of the server than this has no witness left in `gaps`.
-const MAX_GAPS: usize = 100;
+pub(super) const MAX_GAPS: usize = 100;
 /// A running verifier marks a new era within about two seconds. A starting verifier waits this long for such a mark.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// No generation strictly between these two was ever committed in this database.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct GenerationGap(i64, i64);
+
+impl GenerationGap {
+    pub(super) fn contains(self, generation: i64) -> bool {
+        self.0 < generation && generation < self.1
+    }
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct GenerationGaps {
     /// The era of the last mark.
     era: String,
-    /// No generation strictly between two of these was ever committed here.
-    skipped: Vec<(i64, i64)>,
+    skipped: Vec<GenerationGap>,
     /// When the database was last used before each gap, by the gap's first generation. An earlier release drops this.
     #[serde(default)]
     used_until: BTreeMap<i64, Seconds>,
+    /// The database's OID, which alone tells it from a copy that had it as its template. An earlier release drops this.
+    #[serde(default)]
+    database: Option<i64>,
 }
 
 impl GenerationGaps {
     /// The last generation before the gap that contains `generation`, if there is such a gap.
     fn start_of_gap_with(&self, generation: i64) -> Option<i64> {
-        self.skipped
-            .iter()
-            .find(|(from, to)| *from < generation && generation < *to)
-            .map(|(from, _)| *from)
+        let gap = self.skipped.iter().find(|gap| gap.contains(generation))?;
+        Some(gap.0)
     }
 }
 
@@ -72,46 +85,60 @@ impl DatabaseHistoryEnd {
             .filter(|one| one.seen_at > end.saturating_sub(HEARTBEAT_TIMEOUT))
             .partition(|one| one.release == STOPPED);
 
-        // This verifier saw the end, so its anchor is the witness.
-        if running.iter().any(|one| one.name == own_name) {
+        // Only a verifier that saw the end can vouch for it, and only with its anchor. A new container has another name,
+        // but the same anchor.
+        let last = if running.is_empty() {
+            &stopped
+        } else {
+            &running
+        };
+        let is_successor = anchored == self.generation && running.len() + stopped.len() == 1;
+        if anchored > 0 && (is_successor || last.iter().any(|one| one.name == own_name)) {
             return false;
-        }
-
-        // The only verifier at the end wrote the last mark. A new container has another name, but the same anchor.
-        let has_anchor = anchored > 0;
-        if has_anchor && anchored == self.generation && running.len() + stopped.len() == 1 {
-            return false;
-        }
-
-        let has_stopped_at_the_end = stopped.iter().any(|one| one.name == own_name);
-        if running.is_empty() {
-            // After an orderly stop, only a spare has doubts.
-            let is_spare = has_anchor && !has_stopped_at_the_end && anchored != self.generation;
-            return is_spare && self.has_recovered;
-        }
-
-        let is_old = end <= self.now - HEARTBEAT_TIMEOUT;
-        if !has_anchor {
-            // New pods start all the time: during a fail-over, and after the server was stopped before the old pods.
-            return self.has_recovered && is_old;
         }
 
         // A restored server may have been restarted again, which hides its recovery. But in a restart of all machines,
         // this verifier may merely have stopped before the server, and the others after it.
-        self.has_recovered || (is_old && !has_stopped_at_the_end)
+        let is_abandoned = !running.is_empty() && end <= self.now - HEARTBEAT_TIMEOUT;
+        self.has_recovered || (is_abandoned && stopped.iter().all(|one| one.name != own_name))
     }
 }
 
 impl LoginStore<'_> {
-    /// Whether the rows are a copy, or lack the mark that this machine has anchored.
-    pub(super) fn was_rolled_back(&self, anchored: i64) -> Result<bool> {
-        let sql = "SELECT count(*) FROM site WHERE name = ?1 AND content != '\"' || xmin::text || ' ' || tableoid::text || '\"'";
+    /// Whether the database is a copy, or lacks something that this machine has anchored.
+    pub(super) fn was_rolled_back(&self, anchor: DatabaseAnchor) -> Result<bool> {
+        Ok(self.lacks_generation(anchor.generation)?
+            || self.has_overlooked_restriction(anchor)?
+            || self.is_copy()?)
+    }
+
+    pub(super) fn lacks_generation(&self, generation: i64) -> Result<bool> {
         // In this order, because a leap raises the generation and writes its gap in one commit.
-        let is_behind = self.generation()? < anchored;
-        let gaps: GenerationGaps = self.instance_value(GAPS_ROW)?.unwrap_or_default();
-        Ok(is_behind
-            || gaps.start_of_gap_with(anchored).is_some()
-            || self.query_value(sql, &[&ORIGIN_ROW])?)
+        Ok(self.generation()? < generation || self.gaps()?.start_of_gap_with(generation).is_some())
+    }
+
+    /// A mark writes `meta` and the row `origin` in one transaction, and a dump brings both back in others. A tool that
+    /// compacts tables, such as `pg_repack`, moves only `origin`, because `meta` has no key.
+    fn is_copy(&self) -> Result<bool> {
+        let sql = "SELECT count(*) FROM site, meta WHERE name = ?1 AND content NOT IN (
+                   '\"' || site.xmin::text || ' ' || site.tableoid::text || '\"',
+                   '\"' || meta.xmin::text || ' ' || site.tableoid::text || '\"')";
+        if self.query_value(sql, &[&ORIGIN_ROW])? {
+            return Ok(true);
+        }
+
+        let own = self.database_oid()?;
+        Ok(self.gaps()?.database.is_some_and(|marked| marked != own))
+    }
+
+    fn database_oid(&self) -> Result<i64> {
+        let sql =
+            "SELECT oid::bigint FROM pg_catalog.pg_database WHERE datname = current_database()";
+        self.query_value(sql, &[])
+    }
+
+    fn gaps(&self) -> Result<GenerationGaps> {
+        Ok(self.instance_value(GAPS_ROW)?.unwrap_or_default())
     }
 
     /// For a starting verifier: whether the database looks restored, and no running verifier vouches for it with a mark.
@@ -149,7 +176,7 @@ impl LoginStore<'_> {
 
     /// From what time a database that was rolled back lacks changes.
     pub(super) fn lost_since(&self, anchored: i64) -> Result<Option<Seconds>> {
-        let gaps: GenerationGaps = self.instance_value(GAPS_ROW)?.unwrap_or_default();
+        let gaps = self.gaps()?;
         match gaps.start_of_gap_with(anchored) {
             // Other verifiers have used the database since the rollback.
             Some(start) => Ok(gaps.used_until.get(&start).copied()),
@@ -160,40 +187,55 @@ impl LoginStore<'_> {
     /// Examines the schema, counts one more generation, and anchors it.
     pub(super) fn write_rollback_mark(&self) -> Result<()> {
         self.verify_postgres_schema()?;
-        let state_dir = self.database.state_dir();
-        let era = self.head().era.to_string();
-        let anchored = state_dir.generation();
-
-        let generation = self.atomically(|| {
-            self.lock("the marks")?;
-            // A new mark would cover the trace.
-            if self.was_rolled_back(anchored)? {
-                return Err(rollback_error());
-            }
-
-            let before = self.generation()?;
-            let mut gaps: GenerationGaps = self.instance_value(GAPS_ROW)?.unwrap_or_default();
-            if gaps.era == era {
-                self.raise_generation_above(before)?;
-            } else {
-                self.leap_generation(before)?;
-                gaps.era = era;
-                gaps.skipped.insert(0, (before, self.generation()?));
-                gaps.skipped.truncate(MAX_GAPS);
-                if let Some(time) = self.last_used_at()? {
-                    gaps.used_until.insert(before, time);
-                }
-                gaps.used_until
-                    .retain(|start, _| gaps.skipped.iter().any(|(from, _)| from == start));
-                self.put_instance_value(GAPS_ROW, &gaps)?;
-            }
-
-            self.mark_origin()?;
-            self.generation()
+        let (generation, restriction) = self.atomically(|| {
+            self.advance_mark()?;
+            Ok((self.generation()?, self.last_restriction()?))
         })?;
 
         *lock(&self.database.marked_era) = Some(self.head().era);
-        state_dir.raise_anchor(generation)
+        (self.database.state_dir()).anchor_mark(generation, restriction)
+    }
+
+    /// Counts one more generation. The open transaction must take no lock after this.
+    pub(super) fn advance_mark(&self) -> Result<()> {
+        let anchor = self.database.state_dir().anchor();
+        self.lock("the marks")?;
+        // A new mark would cover the trace.
+        if self.was_rolled_back(anchor)? {
+            return Err(rollback_error());
+        }
+
+        let era = self.head().era.to_string();
+        let before = self.generation()?;
+        let mut gaps = self.gaps()?;
+        if gaps.era == era && gaps.database.is_some() {
+            self.raise_generation_above(before)?;
+        } else {
+            self.leap_generation(before)?;
+            gaps.era = era;
+            gaps.database = Some(self.database_oid()?);
+            (gaps.skipped).insert(0, GenerationGap(before, self.generation()?));
+            gaps.skipped.truncate(MAX_GAPS);
+            if let Some(time) = self.last_used_at()? {
+                gaps.used_until.insert(before, time);
+            }
+            gaps.used_until
+                .retain(|start, _| gaps.skipped.iter().any(|gap| gap.0 == *start));
+            self.put_instance_value(GAPS_ROW, &gaps)?;
+        }
+
+        self.mark_origin()
+    }
+
+    /// After a rollback: leaps beyond all anchors, so that no other verifier raises the same alarm again.
+    pub(super) fn restart_marks(&self, anchored: i64, has_halted: bool) -> Result<()> {
+        let before = self.generation()?;
+        self.leap_generation(anchored)?;
+
+        let mut lost = self.gaps()?.skipped;
+        lost.insert(0, GenerationGap(before, self.generation()?));
+        self.remember_loss(lost, has_halted)?;
+        self.forget_marks()
     }
 
     /// Every transaction that rewrites the row `origin` must call this, or the row looks like a copy.
@@ -243,13 +285,14 @@ mod tests {
             ("new container",          STOPPED, None,                    last,  never),
             ("new container, crash",   RUNNING, None,                    last,  never),
             ("spare's mark is last",   RUNNING, Some((STOPPED, MINUTE)), last,  [false, false, true, true]),
-            ("new pod after a stop",   STOPPED, None,                    none,  never),
+            ("new pod after a stop",   STOPPED, None,                    none,  [false, false, true, true]),
             ("power cut",              RUNNING, Some((RUNNING, MINUTE)), older, never),
             ("stopped before others",  RUNNING, Some((STOPPED, MINUTE)), older, [false, false, true, true]),
             ("cold spare",             RUNNING, Some((STOPPED, DAY)),    older, [false, true, true, true]),
             ("spare that was killed",  RUNNING, Some((RUNNING, DAY)),    older, [false, true, true, true]),
             ("spare that never ran",   RUNNING, None,                    older, [false, true, true, true]),
-            ("new pod or new machine", RUNNING, None,                    none,  [false, false, false, true]),
+            ("new pod or new machine", RUNNING, None,                    none,  [false, true, true, true]),
+            ("machine that was wiped", RUNNING, Some((RUNNING, MINUTE)), none,  [false, true, true, true]),
         ];
 
         let details = VerifierDetails::default();

@@ -87,12 +87,14 @@ impl LoginDatabase {
                 store.verify_all_rows()?;
             }
             if found == DatabaseStartupState::OlderCopy {
-                store.mark_rolled_back(settings, now, store.last_used_at()?)?;
+                let halts = state_dir.anchored_restriction() > store.last_restriction()?;
+                store.mark_rolled_back(settings, now, store.last_used_at()?, halts)?;
             }
             store.raise_generation_above(state_dir.generation_floor())?;
             store.deregister_all_verifiers(now)
         })?;
         state_dir.create_anchor(store.generation()?)?;
+        state_dir.anchor_restriction(store.last_restriction()?)?;
         drop(store);
 
         if version == 1 {

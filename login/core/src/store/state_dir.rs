@@ -40,6 +40,8 @@ pub(super) struct DatabaseAnchor {
     pub(super) generation: i64,
     /// The generation that `login.db` has without its log. A log must never be replayed over a lower one.
     checkpointed: i64,
+    /// The generation of the last commit that took a right away.
+    pub(super) restriction: i64,
 }
 
 /// The open `login.db`.
@@ -184,8 +186,14 @@ impl LoginStateDir {
         readable.unwrap_or(0)
     }
 
-    /// Writes the anchor anew, and keeps it open for [`Self::raise_anchor`].
+    /// The last restriction that the anchor on the disk knows of.
+    pub(super) fn anchored_restriction(&self) -> i64 {
+        read_anchor(&self.directory).map_or(0, |anchor| anchor.restriction)
+    }
+
+    /// Writes the anchor anew, with the restriction that it had, and keeps it open.
     pub(super) fn create_anchor(&self, generation: i64) -> Result<()> {
+        let restriction = self.anchored_restriction();
         let scratch = self.scratch()?;
         let path = self.path(ANCHOR_FILE);
         let file = File::options().write(true).mode(0o600).open(&scratch);
@@ -193,18 +201,29 @@ impl LoginStateDir {
             DatabaseAnchor::default(),
             Some(file.map_err(io_error_at(&path))?),
         );
-        self.raise_anchor(generation)?;
+        self.anchor_mark(generation, restriction)?;
         self.persist(scratch, ANCHOR_FILE)
     }
 
-    pub(super) fn raise_anchor(&self, generation: i64) -> Result<()> {
-        sql::CommitObserver::committed(self, generation)
+    /// Anchors a generation and the last restriction up to it, unless the anchor is already further.
+    pub(super) fn anchor_mark(&self, generation: i64, restriction: i64) -> Result<()> {
+        let written = self.write_anchor(|anchor| {
+            if generation >= anchor.generation {
+                (anchor.generation, anchor.restriction) = (generation, restriction);
+            }
+        });
+        written.map_err(io_error_at(&self.path(ANCHOR_FILE)))
+    }
+
+    /// For `login.db`, whose commits anchor their generations themselves.
+    pub(super) fn anchor_restriction(&self, restriction: i64) -> Result<()> {
+        self.write_anchor(|anchor| anchor.restriction = restriction)
             .map_err(io_error_at(&self.path(ANCHOR_FILE)))
     }
 
-    /// The highest generation that this process has anchored.
-    pub(super) fn generation(&self) -> i64 {
-        lock(&self.anchor).0.generation
+    /// What this process has anchored.
+    pub(super) fn anchor(&self) -> DatabaseAnchor {
+        lock(&self.anchor).0
     }
 
     pub(super) fn watch_database(&mut self) -> Result<()> {
@@ -255,7 +274,10 @@ impl LoginStateDir {
     fn write_anchor(&self, change: impl FnOnce(&mut DatabaseAnchor)) -> io::Result<()> {
         let (anchor, file) = &mut *lock(&self.anchor);
         change(anchor);
-        let text = format!("{:020}\n{:020}\n", anchor.generation, anchor.checkpointed);
+        let text = format!(
+            "{:020}\n{:020}\n{:020}\n",
+            anchor.generation, anchor.checkpointed, anchor.restriction
+        );
         file.iter()
             .try_for_each(|file| file.write_all_at(text.as_bytes(), 0))
     }
@@ -309,9 +331,12 @@ pub(super) fn read_anchor(directory: &Path) -> Option<DatabaseAnchor> {
         text => text.unwrap_or_default(),
     };
     let mut numbers = text.split_whitespace().map_while(|line| line.parse().ok());
+    let generation = numbers.next().unwrap_or(i64::MAX);
     Some(DatabaseAnchor {
-        generation: numbers.next().unwrap_or(i64::MAX),
+        generation,
         checkpointed: numbers.next().unwrap_or(0),
+        // An earlier release does not say, so its last commit may have been one.
+        restriction: numbers.next().unwrap_or(generation),
     })
 }
 

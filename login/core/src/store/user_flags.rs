@@ -2,7 +2,7 @@
 //!
 //! | row of the table `site` | says |
 //! |---|---|
-//! | `invited:SUB` | that no import invites the user again: one has mailed them, or an operator has withdrawn their invitation |
+//! | `invited:SUB` | that no import invites the user again: one has mailed them, or an operator has withdrawn their invitation. After a withdrawal, only staff can have one emailed |
 //! | `disabled:SUB` | when the help desk disabled the user, if nobody else has wanted them disabled since |
 //!
 //! Earlier releases carry these rows along without reading them. A further column in `user` would fail their MAC check.
@@ -24,13 +24,18 @@ impl LoginStore<'_> {
     }
 
     pub(crate) fn record_withdrawn(&self, user: UserId) -> Result<()> {
+        self.note_restriction();
         self.record_invited(&[user], WITHDRAWN)
     }
 
-    /// After a new invitation, reminders reach the user again. Imports still leave them alone.
-    pub(crate) fn lift_withdrawal(&self, user: UserId) -> Result<()> {
+    pub(crate) fn is_withdrawn(&self, user: UserId) -> Result<bool> {
         let flag: Option<InstanceValue> = self.select_one_by("name", &format!("invited:{user}"))?;
-        if flag.is_some_and(|flag| flag.content == WITHDRAWN) {
+        Ok(flag.is_some_and(|flag| flag.content == WITHDRAWN))
+    }
+
+    /// Lets reminders and requested emails reach the user again. Imports still leave them alone.
+    pub(crate) fn lift_withdrawal(&self, user: UserId) -> Result<()> {
+        if self.is_withdrawn(user)? {
             self.record_emailed(&[user])?;
         }
         Ok(())

@@ -257,9 +257,9 @@ impl LoginStore<'_> {
         )
     }
 
-    /// The users with a device that was enrolled, used or tried since `from`.
+    /// The users with a device that may have been enrolled, used or tried since `from`.
     pub(crate) fn users_active_since(&self, from: Seconds) -> Result<Vec<UserId>> {
-        let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1
+        let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1 OR wrong_in_a_row > 0
                    UNION SELECT id FROM event JOIN user ON id = user WHERE at >= ?1";
         self.query_column(sql, &[&from])
     }

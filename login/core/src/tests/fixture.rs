@@ -24,8 +24,8 @@ use crate::translations::Words;
 use crate::users::UserUpdate;
 use crate::{
     BackupTrust, BrowserCookies, DAY, DatabaseLocation, DatabaseStartupState, HOUR, LoginContext,
-    LoginDatabase, LoginRefusal, LoginRestoreReport, MacKey, Result, Seconds, SecretText,
-    StateDirHistory, SuccessfulLogin, User,
+    LoginDatabase, LoginRefusal, LoginRestoreReport, MacKey, NewerRestrictions, Result, Seconds,
+    SecretText, StateDirHistory, SuccessfulLogin, User,
 };
 
 pub(super) const RIGHT_PIN: u32 = 471_108;
@@ -483,14 +483,29 @@ impl LoginFixture {
         bytes: &[u8],
         trust: BackupTrust,
     ) -> Result<LoginRestoreReport> {
+        self.restore_with(bytes, trust, NewerRestrictions::Keep)
+    }
+
+    pub(super) fn restore_with(
+        &mut self,
+        bytes: &[u8],
+        trust: BackupTrust,
+        restrictions: NewerRestrictions,
+    ) -> Result<LoginRestoreReport> {
         self.store = None;
         fs::write(self.path("night.db"), bytes).unwrap();
         let before = self.postgres.take();
         self.postgres = before.as_ref().map(|_| empty_database());
         let file = self.path("night.db");
         let now = self.now.get();
-        let restored =
-            LoginDatabase::restore(self.database_location(), &file, trust, &self.settings, now);
+        let restored = LoginDatabase::restore(
+            self.database_location(),
+            &file,
+            trust,
+            restrictions,
+            &self.settings,
+            now,
+        );
         if restored.is_err() {
             self.postgres = before;
         }

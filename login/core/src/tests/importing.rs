@@ -167,7 +167,7 @@ fn load(fixture: &LoginFixture, list: &str) -> Result<ImportChanges> {
 }
 
 #[test]
-fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on() {
+fn without_a_stable_id_only_an_operator_brings_a_leaver_back() {
     let fixture = LoginFixture::new();
     let phone = fixture.enrol(&fixture.invite("jo"));
     load(&fixture, "name jo kim").unwrap();
@@ -176,19 +176,27 @@ fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on(
         fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
         LoginRefusal::Disabled,
     );
-    assert_error_contains(
-        load(&fixture, "name,email kim, jo,jack@example.com"),
-        "entry jo may be a different person from the existing user with that name",
-    );
-    assert_eq!(
-        load(&fixture, "name,email kim, jo,JO@example.com")
-            .unwrap()
-            .enabled,
-        ["jo"]
-    );
+    let leaver = fixture.login().require_user("jo").unwrap();
+    for returning in [
+        "name kim jo",
+        "name,email kim, jo,jack@example.com",
+        "name,email,groups kim,, jo,jo@example.com,finance",
+        "name,stable_id kim,1 jo,2",
+    ] {
+        assert_error_contains(
+            load(&fixture, returning),
+            "entry jo may be a different person from the existing user with that name",
+        );
+        let skipped = keep_going(&fixture, returning).skipped;
+        assert!(skipped[0].contains("`dta user enable`"), "{skipped:?}");
+        assert_eq!(fixture.login().require_user("jo").unwrap(), leaver);
+    }
+
+    let leaver = leaver.id;
+    fixture.login().enable_user(leaver).unwrap();
+    load(&fixture, "name,email kim, jo,JO@example.com").unwrap();
     fixture.sign_in(&phone);
 
-    let leaver = fixture.login().require_user("jo").unwrap().id;
     fixture.login().remove_user(leaver).unwrap();
     assert_eq!(
         load(&fixture, "name,email kim, jo,jack@example.com")

@@ -238,3 +238,55 @@ fn a_program_names_a_user_exactly_or_by_sub_and_no_name_is_a_sub() {
     fixture.settings.apps[0].may_enrol = false;
     assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
 }
+
+#[test]
+fn a_cleaning_of_a_period_without_events_ends_every_device_that_may_have_been_used() {
+    for has_expired in [false, true] {
+        let fixture = LoginFixture::new();
+        let [_idle, used, tried, only_later] =
+            ["idle", "used", "tried", "only-later"].map(|name| fixture.enrol_user(name, &[]));
+        fixture.advance_clock(crate::DAY);
+        let break_in = fixture.now.get();
+        fixture.sign_in(&used);
+        fixture.type_pin(&tried, 1, SIGN_IN).unwrap_err();
+
+        fixture.advance_clock(if has_expired { 91 } else { 1 } * crate::DAY);
+        fixture.sign_in(&used);
+        fixture.sign_in(&only_later);
+        fixture.enrol_user("newcomer", &[]);
+        fixture.login().sweep().unwrap();
+
+        let ended = fixture
+            .login()
+            .clean_up_compromise(break_in, break_in, false);
+        let mut names = Vec::from_iter(ended.unwrap().into_iter().map(|(user, _)| user.name));
+        names.sort();
+        let expected = if has_expired {
+            "only-later tried used"
+        } else {
+            "tried used"
+        };
+        assert_eq!(names.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_cleaning_spares_no_device_of_a_backup_from_before_the_compromise() {
+    let mut fixture = LoginFixture::new();
+    fixture.enrol_user("ann", &[]);
+    let night = fixture.backup();
+    let break_in = fixture.now.get() + HOUR;
+    fixture.advance_clock(2 * HOUR);
+    fixture.restore(&night, crate::BackupTrust::Macs).unwrap();
+    fixture.restart().unwrap();
+
+    let restored_at = fixture.now.get();
+    let count = |from| {
+        fixture
+            .login()
+            .clean_up_compromise(from, restored_at, true)
+            .unwrap()
+            .len()
+    };
+    assert_eq!([break_in, restored_at].map(count), [1, 0]);
+}

@@ -206,3 +206,46 @@ fn unauthenticated_callers_cause_only_so_many_events_about_unsent_invitations() 
     }
     assert_eq!(unsent(&fixture).len(), 10 + 200, "for the instance");
 }
+
+#[test]
+fn after_a_withdrawal_only_staff_or_a_new_address_get_an_invitation_emailed() {
+    for has_enrolled in [false, true] {
+        let mut fixture = LoginFixture::new();
+        fixture.settings.mail_recovery = true;
+        if has_enrolled {
+            fixture.enrol(&fixture.invite("kim"));
+        }
+        let kim = fixture.user("kim");
+        let invite = |by_mail| drop(fixture.login().invite(kim.id, HOUR, by_mail).unwrap());
+        let withdraw = || {
+            invite(true);
+            let reason = crate::DeviceEndReason::Lost;
+            fixture.login().revoke(&kim, &[], reason).unwrap();
+        };
+        let set_address = |address: &str| {
+            let update = UserUpdate {
+                email: Some(address.to_owned()),
+                ..UserUpdate::named("kim")
+            };
+            fixture.login().save_user(&update).unwrap();
+        };
+        let is_emailed = || {
+            fixture.advance_clock(HOUR);
+            fixture.login().invite_by_email("kim", None).unwrap()
+        };
+
+        withdraw();
+        assert!(!is_emailed());
+        let event = fixture.login().events(Some(kim.id), 1).unwrap().remove(0);
+        assert!(event.detail.unwrap().contains("was withdrawn"));
+        invite(false);
+        set_address("KIM@example.com");
+        assert!(!is_emailed());
+
+        invite(true);
+        assert!(is_emailed());
+        withdraw();
+        set_address("kim@example.org");
+        assert!(is_emailed());
+    }
+}

@@ -28,6 +28,7 @@ mod inviting;
 mod key_moves;
 mod lists;
 mod logouts;
+mod lost_restrictions;
 mod model;
 mod name_validation;
 mod pin_attempts;

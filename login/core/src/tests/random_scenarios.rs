@@ -641,7 +641,11 @@ impl ModelComparison {
             ScenarioStep::Restore => {
                 let (bytes, then) = self.backup.take()?;
                 self.other_verifier = None;
-                self.world.restore(&bytes, BackupTrust::Macs).unwrap();
+                let restrictions = crate::NewerRestrictions::Discard;
+                (self
+                    .world
+                    .restore_with(&bytes, BackupTrust::Macs, restrictions))
+                .unwrap();
                 self.model.restore(&then);
                 self.crash();
             }
@@ -1259,8 +1263,14 @@ impl ModelComparison {
     fn import(&mut self, without: usize) {
         let login = self.world.login();
         let listed = Vec::from_iter(self.known_users().filter(|user| *user != without));
-        let named =
-            |user: &usize| UserUpdate::named(&login.store.user(self.users[*user]).unwrap().name);
+        let named = |user: &usize| UserUpdate {
+            stable_id: Some(user.to_string()),
+            ..UserUpdate::named(&login.store.user(self.users[*user]).unwrap().name)
+        };
+        // An import enables a leaver only by a stable id.
+        for user in self.known_users() {
+            login.update_user(self.users[user], &named(&user)).unwrap();
+        }
         let people = Vec::from_iter(listed.iter().map(named));
         let lease = login.begin_import("one").unwrap();
         let delivery = InvitationDelivery {

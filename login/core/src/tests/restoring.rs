@@ -145,6 +145,7 @@ fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
         fixture.database_location(),
         &fixture.path("login.db"),
         BackupTrust::Macs,
+        crate::NewerRestrictions::Keep,
         &fixture.settings,
         0,
     );

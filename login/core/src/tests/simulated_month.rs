@@ -191,11 +191,13 @@ fn an_administrator_reminds_those_whose_invitation_has_expired() {
         "cyd"
     );
 
-    // A new invitation ends the withdrawal.
+    // Only a new invitation by email ends the withdrawal.
     let dan = fixture.login().require_user("dan").unwrap().id;
-    fixture.login().invite(dan, 60, false).unwrap();
-    fixture.advance_clock(61);
-    assert_eq!(remind(&root).unwrap().mailed, 1);
+    for by_mail in [false, true] {
+        fixture.login().invite(dan, 60, by_mail).unwrap();
+        fixture.advance_clock(61);
+        assert_eq!(remind(&root).unwrap().mailed, u32::from(by_mail));
+    }
 
     fixture.advance_clock(FRESH_PIN_WINDOW);
     assert_refusal(remind(&root), LoginRefusal::StaleRequest);

@@ -311,6 +311,7 @@ impl VerifierServer {
             reason: self.last_health().reason,
             keeps_notes: true,
             checks_packed: true,
+            numbers_restrictions: true,
             settings,
             tables,
         };

@@ -13,7 +13,7 @@ use login::app_registry::{AppChange, AppComparison, KnownApps};
 use login::settings::LoginSettings;
 use login::{
     BackupTrust, DatabaseLocation, DatabaseStartupState, Error, LoginContext, LoginDatabase,
-    LoginRestoreReport, PostgresDurability, StateDirHistory,
+    LoginRestoreReport, NewerRestrictions, PostgresDurability, StateDirHistory,
 };
 use server_support::file_ownership::ChownOnDrop;
 
@@ -264,10 +264,11 @@ pub fn restore(
     loaded: &LoadedVerifierConfig,
     backup: &Path,
     trust: BackupTrust,
+    restrictions: NewerRestrictions,
 ) -> Result<LoginRestoreReport> {
     let location = prepare_location(loaded)?;
     let _owner = ownership_guards(&loaded.config.state_dir);
-    restore_in(location, loaded, backup, trust)
+    restore_in(location, loaded, backup, trust, restrictions)
 }
 
 /// Restores a backup as a file in the empty `directory`, only to see whether it can be restored.
@@ -283,6 +284,7 @@ pub fn test_restore(
         loaded,
         backup,
         trust,
+        NewerRestrictions::Keep,
     )
 }
 
@@ -291,25 +293,29 @@ fn restore_in(
     loaded: &LoadedVerifierConfig,
     backup: &Path,
     trust: BackupTrust,
+    restrictions: NewerRestrictions,
 ) -> Result<LoginRestoreReport> {
-    LoginDatabase::restore(location, backup, trust, &loaded.settings, now()).map_err(|error| {
-        // The store calls every file login.db.
-        let why = match error {
-            Error::Unusable { .. }
-            | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
-                return add_remedy(error);
-            }
-            Error::Database(cause) => cause.to_string(),
-            Error::Forged(part) => format!("{part} failed its integrity check"),
-            other => other.to_string(),
-        };
+    let settings = &loaded.settings;
+    LoginDatabase::restore(location, backup, trust, restrictions, settings, now()).map_err(
+        |error| {
+            // The store calls every file login.db.
+            let why = match error {
+                Error::Unusable { .. }
+                | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
+                    return add_remedy(error);
+                }
+                Error::Database(cause) => cause.to_string(),
+                Error::Forged(part) => format!("{part} failed its integrity check"),
+                other => other.to_string(),
+            };
 
-        base::Error::new(
-            ExitKind::Refused,
-            format!("cannot restore {}: {why}", backup.display()),
-        )
-        .remedy_is("pass a complete, unmodified file that `dta backup` wrote")
-    })
+            base::Error::new(
+                ExitKind::Refused,
+                format!("cannot restore {}: {why}", backup.display()),
+            )
+            .remedy_is("pass a complete, unmodified file that `dta backup` wrote")
+        },
+    )
 }
 
 fn state_dir_history(directory: &Path, path: &Path) -> StateDirHistory {

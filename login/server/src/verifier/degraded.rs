@@ -15,7 +15,8 @@ use login::{LoginContext, RollbackAlarm};
 use super::state::{VerifierContext, VerifierStatus};
 use super::{database, status_text};
 
-/// This condition has an alert of its own, `DtaLoginRolledBack`, and its own place in the console.
+/// This condition has an alert of its own, `DtaLoginRolledBack`, and its own place in the console. It is also the
+/// health's reason while a rollback stops the sign-ins.
 pub const ROLLED_BACK: &str = "rolled-back";
 
 /// A protection of the login service that has failed.

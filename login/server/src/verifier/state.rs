@@ -35,6 +35,7 @@ use tokio::time::timeout;
 use super::cluster_sync::{ClusterSyncState, ClusterSyncTrigger, OTHER_KEY_REASON};
 use super::config::{Config, LoadedVerifierConfig};
 use super::database;
+use super::degraded::ROLLED_BACK;
 use super::dta_health::DtaHealthSummary;
 use super::dta_logs::{DtaLogsStatus, UncheckedDtaLog};
 use super::enrolment_outage::EnrolmentProbes;
@@ -67,6 +68,8 @@ pub(super) struct VerifierServer {
     pub(super) polled_at: Mutex<Instant>,
     pub(super) has_other_key: AtomicBool,
     pub(super) is_outlier: AtomicBool,
+    /// Whether the last decision found that a rollback has stopped the sign-ins.
+    is_halted: AtomicBool,
     /// What the other verifiers know it by.
     pub(super) name: String,
     pub(super) database: LoginDatabase,
@@ -202,6 +205,7 @@ impl VerifierServer {
             polled_at: Mutex::new(Instant::now()),
             has_other_key: AtomicBool::default(),
             is_outlier: AtomicBool::default(),
+            is_halted: AtomicBool::default(),
             commits: AtomicU64::default(),
             name,
             database,
@@ -326,6 +330,7 @@ impl VerifierServer {
         let reasons = [
             (self.store_failed.load(Ordering::Relaxed), "database"),
             (self.has_wrong_key(), OTHER_KEY_REASON),
+            (self.is_halted.load(Ordering::Relaxed), ROLLED_BACK),
             (
                 !lock(&self.revocation_sync).knows_revocations(),
                 "revocations-unknown",
@@ -348,8 +353,9 @@ impl VerifierContext {
         block_in_place(|| self.with_login(work))
     }
 
-    /// Runs `work` for a public request, which is refused until the revocations are known, and while this verifier has
-    /// the wrong signing key. The request keeps its thread, except while the database makes it wait.
+    /// Runs `work` for a public request, which is refused until the revocations are known, while this verifier has the
+    /// wrong signing key, and after a rollback that may have lost a restriction. The request keeps its thread, except
+    /// while the database makes it wait.
     pub(super) fn decide<T>(
         &self,
         work: impl FnOnce(&LoginContext<'_>) -> login::Result<T>,
@@ -357,7 +363,7 @@ impl VerifierContext {
         self.with_login(|login| {
             let is_informed =
                 self.revocation_sync.era == login.era() && self.revocation_sync.knows_revocations();
-            match is_informed && !self.verifier.has_wrong_key() {
+            match is_informed && !self.verifier.has_wrong_key() && !login.is_halted()? {
                 true => work(login),
                 false => Err(LoginRefusal::Unavailable.into()),
             }
@@ -505,6 +511,7 @@ impl VerifierContext {
                 verifier.enter_era(login.era());
             }
             *lock(&verifier.epoch) = login.epoch();
+            (verifier.is_halted).store(login.is_halted()?, Ordering::Relaxed);
             work(&login)
         };
 

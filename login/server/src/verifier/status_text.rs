@@ -6,7 +6,7 @@ use login::cluster_members::ClusterMember;
 use login::dta_logs::{DtaLogFindings, UnknownDtaRequest};
 use login::email::format_time;
 use login::imports::LastImport;
-use login::{PostgresDurability, RollbackAlarm};
+use login::{PostgresDurability, RollbackAlarm, Seconds};
 
 use super::{DtaCustomerAccount, VerifierStatus};
 
@@ -80,11 +80,28 @@ pub const CHECK_LOST_CHANGES: &str = "repeat what was done since then: disable o
     put the database back. Then run `dta login acknowledge`";
 
 pub fn rollback_alarm(alarm: &RollbackAlarm) -> String {
-    format!(
-        "the database was rolled back, or may have been (noticed at {}): {}",
-        format_time(alarm.detected_at),
-        alarm.describe_loss()
-    )
+    let noticed = format_time(alarm.detected_at);
+    let loss = alarm.describe_loss();
+    match alarm.halts {
+        true => format!(
+            "the database was rolled back (noticed at {noticed}): {loss}. They may have taken somebody's access away, \
+             so nobody can sign in"
+        ),
+        false => {
+            format!("the database was rolled back, or may have been (noticed at {noticed}): {loss}")
+        }
+    }
+}
+
+/// What a clean-up of the time since `from` cannot see, if the database was put back in that time.
+pub fn lost_events_warning(status: &VerifierStatus, from: Seconds) -> Option<String> {
+    let restored_at = status.counts.restored_at.filter(|at| *at >= from)?;
+    Some(format!(
+        "the database was restored at {}, and does not show which devices were used between its backup and then. \
+         If that backup is older than the compromise, every device counts as used. Otherwise find the missing ones \
+         in your applications' logs or your SIEM, and run `dta user revoke`",
+        format_time(restored_at)
+    ))
 }
 
 pub fn unknown_request(

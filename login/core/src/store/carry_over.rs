@@ -1,0 +1,150 @@
+//! Carries the restrictions of the `login.db` that a restore replaces over into the backup, so that nobody comes back.
+//!
+//! Only what takes a right away is carried. So a replaced database that is older, or of doubtful origin, grants nothing.
+
+use serde::Serialize;
+
+use super::{LoginStore, NewLoginEvent};
+use crate::events::LoginEventKind;
+use crate::records::{DeviceRecord, DeviceState, User};
+use crate::{Result, Seconds};
+
+/// What the events of a carried restriction record as their origin.
+const ORIGIN: &str = "restore";
+
+/// What a restore does with the restrictions in the database that it replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewerRestrictions {
+    Keep,
+    Discard,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct CarriedRestrictions {
+    /// The names of the users who have fewer rights than in the backup.
+    pub users: Vec<String>,
+    /// Whether the replaced database, or a part of it, could not be read.
+    pub incomplete: bool,
+}
+
+/// What the replaced database says about one user of the backup.
+struct NewerUser {
+    /// `None` if the database does not know the user.
+    user: Option<User>,
+    was_removed: bool,
+    is_withdrawn: bool,
+    devices: Vec<DeviceRecord>,
+}
+
+impl LoginStore<'_> {
+    /// The caller has the exclusive lock.
+    pub(super) fn carry_restrictions_from(
+        &self,
+        replaced: &LoginStore<'_>,
+        now: Seconds,
+    ) -> Result<CarriedRestrictions> {
+        let mut carried = CarriedRestrictions::default();
+        let mut after = String::new();
+        while let page = self.users_after(&after)?
+            && let Some(last) = page.last()
+        {
+            after.clone_from(&last.folded);
+            for user in &page {
+                // Damage is the usual reason for a restore, and may have spared the other users.
+                let Ok(newer) = replaced.newer_user(user) else {
+                    carried.incomplete = true;
+                    continue;
+                };
+
+                let mut events = self.restrict_user(user, &newer, now)?;
+                events.extend(self.restrict_devices(user, &newer.devices)?);
+                if !events.is_empty() {
+                    self.insert_events(&events, now, ORIGIN)?;
+                    carried.users.push(user.name.clone());
+                }
+            }
+        }
+        Ok(carried)
+    }
+
+    fn newer_user(&self, old: &User) -> Result<NewerUser> {
+        Ok(NewerUser {
+            user: self.find_user(old.id)?,
+            was_removed: self.has_event(old.id, LoginEventKind::UserRemoved, 0, Seconds::MAX)?,
+            is_withdrawn: self.is_withdrawn(old.id)?,
+            devices: self.devices_of(&[old.id])?,
+        })
+    }
+
+    /// Returns the events for what it has changed.
+    fn restrict_user(
+        &self,
+        old: &User,
+        newer: &NewerUser,
+        now: Seconds,
+    ) -> Result<Vec<NewLoginEvent<'static>>> {
+        if newer.is_withdrawn {
+            self.record_withdrawn(old.id)?;
+        }
+
+        let mut user = old.clone();
+        if let Some(newer) = &newer.user {
+            user.groups.retain(|group| newer.is_in(group));
+            if newer.is_disabled() && (!old.is_disabled() || !newer.is_unlisted()) {
+                (user.disabled_at, user.unlisted_at) = (newer.disabled_at, newer.unlisted_at);
+            }
+        } else if newer.was_removed {
+            // An event has no MAC, so it is no reason to delete anything.
+            (user.disabled_at, user.unlisted_at) = (Some(now), None);
+        }
+        if user == *old {
+            return Ok(Vec::new());
+        }
+
+        self.save_user(&user)?;
+        self.end_tenures(&[user.id])?;
+        let mut kinds = Vec::new();
+        if user.groups != old.groups {
+            kinds.push(LoginEventKind::UserChanged);
+        }
+        if user.disabled_at != old.disabled_at {
+            kinds.push(LoginEventKind::UserDisabled);
+        }
+        let event = |kind| NewLoginEvent::for_user(kind, user.id, None, None);
+        Ok(kinds.into_iter().map(event).collect())
+    }
+
+    /// Returns the events for the devices that it has ended.
+    fn restrict_devices(
+        &self,
+        user: &User,
+        newer: &[DeviceRecord],
+    ) -> Result<Vec<NewLoginEvent<'static>>> {
+        let mut events = Vec::new();
+        for mut device in self.devices_of(&[user.id])? {
+            let Some(newer) = newer.iter().find(|one| one.identity == device.identity) else {
+                continue;
+            };
+            let kind = match (device.state, newer.state) {
+                (DeviceState::Revoked, _) => continue,
+                (_, DeviceState::Revoked) if newer.withheld => LoginEventKind::RevokedHere,
+                (_, DeviceState::Revoked) => LoginEventKind::Revoked,
+                (DeviceState::Active | DeviceState::Locked, DeviceState::Removed) => {
+                    LoginEventKind::Removed
+                }
+                (DeviceState::Active, DeviceState::Locked) => LoginEventKind::Locked,
+                _ => continue,
+            };
+
+            device.state = newer.state;
+            device.owed = newer.owed;
+            device.withheld = newer.withheld;
+            device.wrong_in_a_row = newer.wrong_in_a_row;
+            self.save_device(&device)?;
+            self.drop_permits(device.identity)?;
+            let identity = Some(device.identity);
+            events.push(NewLoginEvent::for_user(kind, user.id, identity, None));
+        }
+        Ok(events)
+    }
+}

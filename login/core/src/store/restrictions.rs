@@ -1,0 +1,107 @@
+//! Tells whether a rollback has lost a *restriction*: a commit that took a right away from somebody.
+//!
+//! Each restriction gets a generation of its own, and the anchor keeps that of the last one. Sign-ins, which are nearly
+//! all commits, pay nothing for this.
+
+use serde::{Deserialize, Serialize};
+
+use super::LoginStore;
+use super::rollback_marks::{GenerationGap, MAX_GAPS};
+use super::state_dir::DatabaseAnchor;
+use crate::Result;
+use crate::cluster_members::STOPPED;
+
+const RESTRICTIONS_ROW: &str = "restrictions";
+
+#[derive(Default, Serialize, Deserialize)]
+struct RestrictionHistory {
+    /// The generation of the last restriction.
+    last: i64,
+    /// The generations that rollbacks have lost without stopping the sign-ins. A verifier that was down may know better.
+    lost: Vec<GenerationGap>,
+}
+
+impl LoginStore<'_> {
+    /// Declares that the open transaction takes a right away.
+    pub(crate) fn note_restriction(&self) {
+        debug_assert!(self.sql.access().is_some());
+        self.is_restricting.set(true);
+    }
+
+    /// The last step of a transaction that restricts. Returns its generation.
+    pub(super) fn number_restriction(&self) -> Result<i64> {
+        if self.is_shared() {
+            self.advance_mark()?;
+        }
+
+        // A restore starts the generations anew, so the last restriction may be ahead of them.
+        let mut history = self.restriction_history()?;
+        self.raise_generation_above(history.last)?;
+        history.last = self.generation()?;
+        self.put_instance_value(RESTRICTIONS_ROW, &history)?;
+
+        // The commit of `login.db` may be deferred. If it fails, this anchor is merely too careful.
+        if !self.is_shared() {
+            self.database.state_dir().anchor_restriction(history.last)?;
+        }
+        Ok(history.last)
+    }
+
+    pub(super) fn last_restriction(&self) -> Result<i64> {
+        Ok(self.restriction_history()?.last)
+    }
+
+    /// Anchors a generation of PostgreSQL, whichever verifier has committed it, together with the last restriction.
+    pub(super) fn follow_generation(&self, generation: i64) -> Result<()> {
+        let restriction = self.last_restriction()?;
+        (self.database.state_dir()).anchor_mark(generation.max(restriction), restriction)
+    }
+
+    /// Whether a rollback that another verifier has noticed has lost the restriction in this anchor.
+    pub(super) fn has_overlooked_restriction(&self, anchor: DatabaseAnchor) -> Result<bool> {
+        let lost = self.restriction_history()?.lost;
+        Ok(lost.iter().any(|gap| gap.contains(anchor.restriction)))
+    }
+
+    /// For PostgreSQL: whether the anchor shows lost commits, and cannot rule out a restriction among them. `starting` is
+    /// the name of a verifier that has not been running.
+    pub(super) fn may_lack_restriction(
+        &self,
+        anchor: DatabaseAnchor,
+        starting: Option<&str>,
+    ) -> Result<bool> {
+        if self.has_overlooked_restriction(anchor)? {
+            return Ok(true);
+        }
+        if !self.lacks_generation(anchor.generation)? {
+            return Ok(false);
+        }
+        if anchor.restriction > self.last_restriction()?
+            || self.lacks_generation(anchor.restriction)?
+        {
+            return Ok(true);
+        }
+
+        // The anchor knows nothing of an earlier release's restrictions, or of those made while this verifier was down.
+        // A verifier that has used the database since the rollback has answered for the latter.
+        let is_first = self.generation()? < anchor.generation;
+        let mut running = self.cluster_members(0)?;
+        running.retain(|one| one.release != STOPPED);
+        Ok(running.iter().any(|one| {
+            !one.details.numbers_restrictions
+                || (is_first && starting.is_some_and(|own_name| one.name != own_name))
+        }))
+    }
+
+    /// Keeps `gaps` for the verifiers that have yet to see this rollback. Once sign-ins have stopped, none has more to tell.
+    pub(super) fn remember_loss(&self, gaps: Vec<GenerationGap>, has_halted: bool) -> Result<()> {
+        let mut history = self.restriction_history()?;
+        history.lost.splice(..0, gaps);
+        history.lost.truncate(if has_halted { 0 } else { MAX_GAPS });
+        self.put_instance_value(RESTRICTIONS_ROW, &history)
+    }
+
+    fn restriction_history(&self) -> Result<RestrictionHistory> {
+        Ok(self.instance_value(RESTRICTIONS_ROW)?.unwrap_or_default())
+    }
+}

@@ -1,0 +1,271 @@
+//! Neither a rollback nor a restore lets somebody in who was shut out.
+
+use std::fs;
+
+use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, TestPhone, assert_refusal};
+use crate::app_registry::AppChange;
+use crate::cluster_members::VerifierDetails;
+use crate::{
+    BackupTrust, DatabaseStartupState, DeviceEndReason, LoginContext, LoginDatabase, LoginRefusal,
+    NewerRestrictions,
+};
+
+/// Something that happens to a user in the group `admins`.
+type Change = fn(&LoginFixture, &TestPhone);
+
+const DISABLE: Change = |fixture, phone| fixture.login().disable_user(phone.name.user()).unwrap();
+const REMOVE: Change = |fixture, phone| fixture.login().remove_user(phone.name.user()).unwrap();
+const DEMOTE: Change = |fixture, phone| fixture.set_groups(phone.name.user(), &["staff"]);
+const LOCK: Change = |fixture, phone| {
+    for _ in 0..3 {
+        fixture.type_pin(phone, 1, SIGN_IN).unwrap_err();
+    }
+};
+const REVOKE: Change = |fixture, phone| end_devices(fixture, phone, DeviceEndReason::Lost);
+const REPLACE: Change = |fixture, phone| end_devices(fixture, phone, DeviceEndReason::Replaced);
+const REMOVE_APP: Change = |fixture, _| {
+    let login = fixture.login();
+    let mut known = login.known_apps(&fixture.settings.apps);
+    login.sync_apps(&mut known, AppChange::None).unwrap();
+    let reload = AppChange::Reload {
+        tables: &[],
+        is_alone: true,
+    };
+    login.sync_apps(&mut known, reload).unwrap();
+};
+/// Takes no right away.
+const GO_ON: Change = |fixture, phone| {
+    fixture.type_pin(phone, 1, SIGN_IN).unwrap_err();
+    // The last attempt locks the device until the PIN proves right.
+    fixture.type_pin(phone, 1, SIGN_IN).unwrap_err();
+    fixture.sign_in(phone);
+    fixture.set_groups(phone.name.user(), &["admins", "staff"]);
+    fixture.enrol_user("newcomer", &[]);
+    fixture.database().check(&fixture.settings).unwrap();
+};
+
+fn end_devices(fixture: &LoginFixture, phone: &TestPhone, reason: DeviceEndReason) {
+    let login = fixture.login();
+    let user = login.store.user(phone.name.user()).unwrap();
+    login.revoke(&user, &[], reason).unwrap();
+}
+
+/// Whether the open alarm halts. `None` if there is no alarm.
+fn halts(fixture: &LoginFixture) -> Option<bool> {
+    let alarm = fixture.login().statistics().unwrap().rollback;
+    let halts = alarm.map(|alarm| alarm.halts);
+    assert_eq!(fixture.login().is_halted().unwrap(), halts == Some(true));
+    halts
+}
+
+fn acknowledge(fixture: &LoginFixture) {
+    let login = fixture.login();
+    let alarm = login.statistics().unwrap().rollback.unwrap();
+    login.acknowledge_rollback(alarm).unwrap();
+}
+
+fn check(fixture: &LoginFixture, database: &LoginDatabase) -> bool {
+    database.check(&fixture.settings).unwrap()
+}
+
+#[test]
+fn a_rollback_halts_the_sign_ins_only_if_it_has_lost_a_restriction() {
+    for (case, change, expected) in [
+        ("disable", DISABLE, true),
+        ("remove", REMOVE, true),
+        ("demote", DEMOTE, true),
+        ("lock", LOCK, true),
+        ("revoke", REVOKE, true),
+        ("replace", REPLACE, true),
+        ("remove an application", REMOVE_APP, true),
+        ("go on", GO_ON, false),
+    ] {
+        let mut fixture = LoginFixture::new();
+        let phone = fixture.enrol_user("ann", &["admins"]);
+        DISABLE(&fixture, &fixture.enrol_user("earlier", &[]));
+        let old = fixture.dump();
+        change(&fixture, &phone);
+
+        fixture.load_dump(&old);
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+        assert_eq!(halts(&fixture), Some(expected), "{case}");
+        fixture.restart().unwrap();
+        assert_eq!(halts(&fixture), Some(expected), "{case}");
+        acknowledge(&fixture);
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+        assert_eq!(halts(&fixture), None, "{case}");
+    }
+}
+
+#[test]
+fn an_anchor_of_an_earlier_release_rules_no_restriction_out() {
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol_user("ann", &["admins"]);
+    let old = fixture.dump();
+    GO_ON(&fixture, &phone);
+    fixture.load_dump(&old);
+
+    fixture.store = None;
+    let anchor = fs::read(fixture.path("login.anchor")).unwrap();
+    fs::write(fixture.path("login.anchor"), &anchor[..2 * 21]).unwrap();
+    fixture.restart().unwrap();
+    assert_eq!(halts(&fixture), Some(true));
+}
+
+#[test]
+fn on_postgres_any_verifier_that_knows_of_a_lost_restriction_halts_all() {
+    for has_looked in [true, false] {
+        let fixture = LoginFixture::on_postgres();
+        let phone = fixture.enrol_user("ann", &["admins"]);
+        let (other, _directory) = fixture.second_verifier();
+        let old = fixture.dump();
+        check(&fixture, &other);
+        DISABLE(&fixture, &phone);
+        if has_looked {
+            fixture.login().store.wait_for_head_caches();
+            LoginContext::new(&other, &fixture.settings, "").unwrap();
+        }
+
+        fixture.load_dump(&old);
+        assert!(check(&fixture, &other));
+        let at_other = || LoginContext::new(&other, &fixture.settings, "").unwrap();
+        assert_eq!(at_other().is_halted().unwrap(), has_looked);
+
+        // The verifier that made the restriction has the last word.
+        assert_eq!(check(&fixture, fixture.database()), !has_looked);
+        assert!(at_other().is_halted().unwrap());
+        acknowledge(&fixture);
+        assert!(!check(&fixture, &other) && !at_other().is_halted().unwrap());
+    }
+}
+
+#[test]
+fn on_postgres_a_verifier_halts_if_it_cannot_know_what_another_has_done() {
+    for (numbers_restrictions, was_down, expected) in [
+        (true, false, false),
+        (true, true, true),
+        (false, false, true),
+    ] {
+        let mut fixture = LoginFixture::on_postgres();
+        let details = VerifierDetails {
+            numbers_restrictions,
+            ..VerifierDetails::default()
+        };
+        (fixture.login().record_heartbeat("two", "1.0.0", &details)).unwrap();
+        let old = fixture.dump();
+        check(&fixture, fixture.database());
+
+        fixture.load_dump(&old);
+        if was_down {
+            fixture.restart().unwrap();
+        }
+        check(&fixture, fixture.database());
+        assert_eq!(halts(&fixture), Some(expected), "{details:?} {was_down}");
+    }
+}
+
+#[test]
+fn on_postgres_a_compacted_table_is_no_copy_but_a_dump_and_a_template_are() {
+    let mut fixture = LoginFixture::on_postgres();
+    // As `pg_repack` does, this moves the rows of a table with a key into a new transaction.
+    fixture.execute_sql("UPDATE site SET name = name");
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+
+    fixture.load_dump(&fixture.dump());
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+    assert_eq!(halts(&fixture), Some(false));
+    acknowledge(&fixture);
+
+    fixture.store = None;
+    let name = &fixture.postgres.as_ref().unwrap().name;
+    let cluster = sql::harness::TestPostgresCluster::shared();
+    let owner = format!("SELECT datdba::regrole FROM pg_database WHERE datname = '{name}'");
+    let owner = cluster.sql("postgres", &owner);
+    for statement in [
+        format!("CREATE DATABASE {name}_copy TEMPLATE {name} OWNER {owner}"),
+        format!("DROP DATABASE {name}"),
+        format!("ALTER DATABASE {name}_copy RENAME TO {name}"),
+    ] {
+        cluster.sql("postgres", &statement);
+    }
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
+    assert_eq!(halts(&fixture), Some(false));
+}
+
+#[test]
+fn a_restore_keeps_the_restrictions_of_the_database_that_it_replaces() {
+    let mut fixture = LoginFixture::on_sqlite();
+    let cases = [
+        ("disabled", DISABLE, LoginRefusal::Disabled),
+        ("locked", LOCK, LoginRefusal::Locked),
+        ("removed", REMOVE, LoginRefusal::Disabled),
+        ("replaced", REPLACE, LoginRefusal::Removed),
+        ("revoked", REVOKE, LoginRefusal::Revoked),
+    ];
+    let phones = cases.map(|(name, ..)| fixture.enrol_user(name, &["admins"]));
+    let [demoted, busy] = ["ann", "busy"].map(|name| fixture.enrol_user(name, &["admins"]));
+    let uninvited = fixture.user("uninvited");
+    let night = fixture.backup();
+
+    for ((_, change, _), phone) in cases.iter().zip(&phones) {
+        change(&fixture, phone);
+    }
+    DEMOTE(&fixture, &demoted);
+    GO_ON(&fixture, &busy);
+    (fixture
+        .login()
+        .revoke(&uninvited, &[], DeviceEndReason::Lost))
+    .unwrap();
+
+    let carried = fixture
+        .restore(&night, BackupTrust::Macs)
+        .unwrap()
+        .carried_over;
+    assert_eq!(
+        carried.users.join(" "),
+        "ann disabled locked removed replaced revoked"
+    );
+    assert!(!carried.incomplete);
+    fixture.restart().unwrap();
+    for ((.., refusal), phone) in cases.into_iter().zip(&phones) {
+        assert_refusal(fixture.type_pin(phone, RIGHT_PIN, SIGN_IN), refusal);
+    }
+    let groups = |name| fixture.login().require_user(name).unwrap().groups.join(" ");
+    assert_eq!(["ann", "busy"].map(groups), ["", "admins"]);
+    assert!(!fixture.login().invite_by_email("uninvited", None).unwrap());
+
+    (fixture.restore_with(&night, BackupTrust::Macs, NewerRestrictions::Discard)).unwrap();
+    fixture.restart().unwrap();
+    for phone in &phones {
+        fixture.sign_in(phone);
+    }
+}
+
+#[test]
+fn a_restore_carries_over_what_a_damaged_database_still_shows_and_says_so() {
+    let mut fixture = LoginFixture::on_sqlite();
+    fixture.user("ann");
+    let ben = fixture.enrol_user("ben", &[]);
+    let night = fixture.backup();
+    DISABLE(&fixture, &ben);
+
+    fixture.execute_sql("UPDATE user SET mac = '' WHERE name = 'ann'");
+    let carried = fixture
+        .restore(&night, BackupTrust::Macs)
+        .unwrap()
+        .carried_over;
+    assert!(
+        carried.incomplete && carried.users == ["ben"],
+        "{carried:?}"
+    );
+
+    fs::write(fixture.path("login.db"), "no database").unwrap();
+    let carried = fixture
+        .restore(&night, BackupTrust::Macs)
+        .unwrap()
+        .carried_over;
+    assert!(
+        carried.incomplete && carried.users.is_empty(),
+        "{carried:?}"
+    );
+}
