@@ -17,7 +17,7 @@ use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN}
 
 use super::backup_set::file_timestamp;
 use super::mirror::{Mirror, damaged_error, hash_from_disk, read_error};
-use super::off_site::{FolderVersion, is_rolled_back, stamped_name};
+use super::off_site::{FolderVersion, is_rolled_back, lock, stamped_name};
 use super::watchdog::{Progress, STALL_TIMEOUT, watch};
 use super::{BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name, origin_in, real_path};
 
@@ -100,6 +100,8 @@ impl Destination {
 
     /// Copies the folder, and reads every file back. Returns the stamp of the backup that was copied.
     pub(super) fn copy(&self) -> Result<Option<BackupStamp>> {
+        // Two copies would share the staging directory. The folder's own lock would keep backups out.
+        let _lock = lock(&self.instance.config_dir())?;
         self.access(STALL_TIMEOUT, |this, mirror| {
             let copied = this.copy_until_consistent(mirror);
             copied.map_err(|error| this.with_default_remedy(error))

@@ -90,18 +90,18 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
 
 pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
-    let program = match &args.to {
-        Some(directory) => Some(CopyProgram::BuiltIn(Destination::new(
-            &instance, kind, directory,
-        ))),
-        None => CopyProgram::read(&instance, kind)?,
+    let stamp = match &args.to {
+        // The caller may be a `copy-backup` program, whose own caller has locked it.
+        Some(directory) => Destination::new(&instance, kind, directory).copy()?,
+        None => {
+            let program = CopyProgram::read(&instance, kind)?.ok_or_else(|| {
+                refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
+            })?;
+            let _lock = lock(&instance.etc(OFFSITE_BACKUP_COMMAND))?;
+            program.run(&instance, kind)?
+        }
     };
-    let program = program.ok_or_else(|| {
-        refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
-    })?;
 
-    let _lock = lock_copies(&instance)?;
-    let stamp = program.run(&instance, kind)?;
     match &args.out {
         Some(file) => write_stamp(file, stamp.as_ref()),
         None => Ok(()),
@@ -121,7 +121,7 @@ pub(super) fn copy_now(instance: &Instance, kind: InstanceKind, set: &BackupSet)
     let Some(program) = CopyProgram::read(instance, kind)? else {
         return Ok(());
     };
-    let _lock = lock_copies(instance)?;
+    let _lock = lock(&instance.etc(OFFSITE_BACKUP_COMMAND))?;
     let stamp = program.run(instance, kind)?;
     record(instance, kind, stamp.as_ref())
 }
@@ -141,11 +141,10 @@ fn run_unit(unit: &str, folder: &Path, set: &BackupSet) -> Result {
         .remedy_is(format!("read `journalctl -u {unit}`, and fix the cause")))
 }
 
-/// Keeps other copies of this instance waiting while the returned file is open.
-fn lock_copies(instance: &Instance) -> Result<File> {
-    let path = instance.etc(OFFSITE_BACKUP_COMMAND);
-    let lock = File::open(&path).and_then(|file| file.lock().map(|()| file));
-    lock.map_err(read_error(&path))
+/// Keeps other copies that lock `path` waiting while the returned file is open.
+pub(super) fn lock(path: &Path) -> Result<File> {
+    let locked = File::open(path).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(read_error(path))
 }
 
 /// Records a copy that the package's unit or the operator has made.
