@@ -145,6 +145,10 @@ impl HsmServiceConfig {
             .collect()
     }
 
+    pub(crate) fn socket(&self) -> &Path {
+        &self.config.socket
+    }
+
     fn listens_on(&self, socket: &Path) -> bool {
         is_same_socket(&self.config.socket, socket)
     }

@@ -14,7 +14,8 @@ use state::{CustomerId, MasterKeyVersion};
 
 use crate::startup::AuthorityStartError;
 
-const FILE: &str = "key-names.json";
+/// The one file that the authority adds to those that a ceremony creates in the state directory.
+pub const KEY_VERSIONS_FILE: &str = "key-names.json";
 /// Room for 200,000 customers with the longest names.
 const MAX_FILE_LEN: u64 = 16 << 20;
 
@@ -33,7 +34,7 @@ pub(crate) struct KeyVersionTracker {
 impl KeyVersionTracker {
     /// A D-TA that was never restored has no file.
     pub(crate) fn load(state_dir: &Path) -> Result<Self, AuthorityStartError> {
-        let path = state_dir.join(FILE);
+        let path = state_dir.join(KEY_VERSIONS_FILE);
         let stored: HighestKeyVersions = match path.exists() {
             true => serde_json::from_slice(&files::read(&path, MAX_FILE_LEN).map_err(unusable)?)
                 .map_err(unusable)?,

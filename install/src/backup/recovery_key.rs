@@ -27,7 +27,7 @@ use crate::registration::CustomerRegistrationRequest;
 use crate::steps;
 
 /// The file with the public half, in the login service's directory.
-const PUBLIC_KEY_FILE: &str = "recovery.pub";
+pub(crate) const PUBLIC_KEY_FILE: &str = "recovery.pub";
 /// The comment in that file which says where the secret half was written.
 const WRITTEN_TO: &str = "# The secret half was written to ";
 const KEY_PREFIX: &str = "AGE-SECRET-KEY-1";

@@ -26,7 +26,7 @@ use super::{BackupSet, ConfigBackup, MAX_CONFIGURATION_LEN, lock_folder, recover
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 
 /// In a D-TA's folder: the [`RestorePrerequisite::record_line`] of each item that the operator has kept.
-const RECORD_FILE: &str = "kept";
+pub(super) const RECORD_FILE: &str = "kept";
 
 /// One thing that a D-TA's restore needs, and that its backups lack.
 pub(crate) struct RestorePrerequisite {

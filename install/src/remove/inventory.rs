@@ -1,24 +1,24 @@
 //! Finds the files that belong to an instance.
 //!
-//! A directory at its default path is the instance's by its name. A directory that the configuration names may hold
-//! anything else, so only the entries that the instance writes there are taken.
+//! A directory at its default path is the instance's by its name. A directory that the configuration names, or that a
+//! link or a mount leads to, may hold anything else, so only the entries that the instance writes there are taken.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use audit::files::CHECKPOINT;
 use base::Result;
-use base::error::{conflict, failed};
-use base::files::low_level;
+use base::error::conflict;
 use ceremony::cli::STATE_ENTRIES;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind};
-use login_server::verifier::database::SEEN_DIR;
+use login_server::verifier::database;
 use operator_protocol::log_names::AUDIT_DIR;
 
-use super::{exists, references};
-use crate::backup::{VKEY_FILE, file_name, is_unit_of, origin_in, real_path};
-use crate::systemd_units;
+use super::{cannot_look, exists, references, try_entries};
+use crate::backup::{self, VKEY_FILE, file_name, is_unit_of, origin_in, real_path, recovery_key};
+use crate::login_selector::REQUEST_FILE;
+use crate::{restore, systemd_units};
 
 /// In `/etc/dta`: the directory that all tunnels share.
 pub(super) const TUNNELS_DIR: &str = "tunnels";
@@ -37,6 +37,11 @@ const JOB_DIRS: [&str; 5] = [
     "run/dta-copy",
 ];
 
+const MOUNT_TABLE: &str = "/proc/self/mounts";
+
+/// Whether an entry of a directory is the instance's.
+type IsOwn<'a> = &'a dyn Fn(&Path) -> bool;
+
 #[derive(Default)]
 pub(super) struct Inventory {
     /// The units' files come first, so that a reboot during the removal starts nothing.
@@ -52,124 +57,137 @@ impl Inventory {
             remains: Vec::new(),
         };
 
-        let mut directories = Vec::new();
         for kind in InstanceKind::ALL {
-            directories.push(instance.default_state_dir(kind));
-            directories.push(instance.backup_folder(kind));
-            directories.push(instance.socket_dir(kind));
-        }
-        directories.extend([instance.default_anchor_dir(), instance.softhsm_dir()]);
-        directories.extend(JOB_DIRS.map(|it| instance.root.join(it).join(&instance.name)));
-        if instance.name != TUNNELS_DIR || instance.kind().is_some() {
-            directories.push(instance.config_dir());
-        }
-        for directory in directories {
-            found.add_own_directory(instance, directory)?;
+            let state = instance.default_state_dir(kind);
+            found.add_default_directory(instance, state, &|it| is_state_entry(kind, it))?;
+            let folder = instance.backup_folder(kind);
+            found.add_default_directory(instance, folder, &|it| {
+                backup::is_folder_entry(&file_name(it))
+            })?;
+            let is_socket = |path: &Path| path.extension().is_some_and(|it| it == "sock");
+            found.add_default_directory(instance, instance.socket_dir(kind), &is_socket)?;
         }
 
-        let has_dta_state = found.add_configured_state(instance, InstanceKind::Dta);
-        found.add_configured_state(instance, InstanceKind::Login);
-        found.add_anchor(instance, has_dta_state);
+        let origin = log_origin(instance);
+        let anchors = instance.default_anchor_dir();
+        found
+            .add_default_directory(instance, anchors, &|it| is_anchor_of(origin.as_deref(), it))?;
+        let is_token = |path: &Path| path.join("token.object").exists();
+        found.add_default_directory(instance, instance.softhsm_dir(), &is_token)?;
+
+        // The operator's own programs may write anything to these.
+        for parent in JOB_DIRS {
+            let directory = instance.root.join(parent).join(&instance.name);
+            found.add_default_directory(instance, directory, &|_| false)?;
+        }
+        if instance.name != TUNNELS_DIR || instance.kind().is_some() {
+            let named = references::of_instance(instance);
+            let is_named = |path: &Path| {
+                named
+                    .iter()
+                    .any(|it| references::location(&it.path) == path)
+            };
+            // A volume at this path is how a container gets its configuration.
+            let is_own = |path: &Path| {
+                !instance.config_dir().is_symlink() || is_named(path) || is_config_file(path)
+            };
+            found.add_default_directory(instance, instance.config_dir(), &is_own)?;
+        }
+
+        let has_dta_state = found.add_configured_state(instance, InstanceKind::Dta)?;
+        found.add_configured_state(instance, InstanceKind::Login)?;
+        if let Some(directory) = anchor_dir(instance).map(|it| real_path(&it))
+            && !found.covers(&directory)
+        {
+            // Several logs may share an `anchor_dir`.
+            let origin = origin.as_deref().filter(|_| has_dta_state);
+            found.add_entries(&directory, &|it| is_anchor_of(origin, it))?;
+        }
 
         let tunnel = tunnel_config(instance);
         found.paths.extend(exists(&tunnel).then_some(tunnel));
         Ok(found)
     }
 
-    fn add_own_directory(&mut self, instance: &Instance, directory: PathBuf) -> Result {
-        if !directory.is_symlink() {
-            return self.add_directory(directory);
-        }
-
-        // The link may lead to a whole disk, or to a directory that several instances use.
+    /// Adds a directory at its default path, which may be a link or a mount point.
+    fn add_default_directory(
+        &mut self,
+        instance: &Instance,
+        directory: PathBuf,
+        is_own: IsOwn<'_>,
+    ) -> Result {
         let target = real_path(&directory);
-        if file_name(&target) == instance.name && target.starts_with(real_path(&instance.root)) {
-            self.add_directory(target)?;
-        } else if target.exists() {
+        let is_link = directory.is_symlink();
+
+        // A link may lead to a whole disk, or to a directory that several instances use.
+        let is_dedicated =
+            file_name(&target) == instance.name && target.starts_with(real_path(&instance.root));
+        if target.is_dir() && is_link && !is_dedicated {
             self.remains.push(format!(
                 "The directory {}, to which {} was a link. It may hold files of others.",
                 target.display(),
                 directory.display()
             ));
-        }
-        self.paths.push(directory);
-        Ok(())
-    }
-
-    fn add_directory(&mut self, directory: PathBuf) -> Result {
-        if !directory.is_dir() {
-            return Ok(());
-        }
-        if !mount_points().contains(&real_path(&directory)) {
-            self.paths.push(directory);
-            return Ok(());
+        } else if target.is_dir() && mount_points(Path::new(MOUNT_TABLE))?.contains(&target) {
+            if self.add_entries(&target, is_own)? {
+                self.remains
+                    .push(format!("The empty mount point {}.", target.display()));
+            }
+        } else if target.is_dir() && !is_link {
+            self.paths.push(directory.clone());
+        } else if target.is_dir() && self.add_entries(&target, is_own)? {
+            self.paths.push(target);
         }
 
-        let shown = directory.display();
-        let inside = low_level::entries(&directory)
-            .map_err(|error| failed(format!("cannot read {shown}: {error}")))?;
-        self.paths.extend(inside);
-        self.remains.push(format!("The empty mount point {shown}."));
+        self.paths.extend(is_link.then_some(directory));
         Ok(())
     }
 
     /// Adds the state in `state_dir`. Returns false if that state may be another instance's.
-    fn add_configured_state(&mut self, instance: &Instance, kind: InstanceKind) -> bool {
+    fn add_configured_state(&mut self, instance: &Instance, kind: InstanceKind) -> Result<bool> {
         let Some(configured) = instance.setting(kind.role(), "state_dir").pop() else {
-            return true;
+            return Ok(true);
         };
         let directory = real_path(&instance.etc(&configured));
         if self.covers(&directory) {
-            return true;
+            return Ok(true);
         }
 
         // A configuration that was copied from another instance, or from another root, still names the original's state.
         let shown = directory.display();
         if !directory.starts_with(real_path(&instance.root))
-            || references::is_state_of_another(instance, &directory)
+            || references::is_state_of_another(instance, &directory)?
         {
             self.remains.push(format!(
                 "The state in {shown}, because it may belong to another instance."
             ));
-            return false;
+            return Ok(false);
         }
 
-        self.add_entries(&directory, |name| is_state_entry(kind, name));
-        true
+        self.add_entries(&directory, &|it| is_state_entry(kind, it))?;
+        Ok(true)
     }
 
-    /// Adds this D-TA's checkpoints. Several logs may share an `anchor_dir`.
-    fn add_anchor(&mut self, instance: &Instance, has_state: bool) {
-        let Some(directory) = anchor_dir(instance).map(|it| real_path(&it)) else {
-            return;
-        };
-        if self.covers(&directory) {
-            return;
-        }
-
-        let origin = log_origin(instance).filter(|_| has_state);
-        let prefix = origin.map(|origin| format!("{}.", origin.replace('/', "-")));
-        self.add_entries(&directory, |name| {
-            prefix.as_ref().is_some_and(|it| name.starts_with(it))
-        });
-    }
-
-    fn add_entries(&mut self, directory: &Path, is_own: impl Fn(&str) -> bool) {
-        let (own, others): (Vec<_>, Vec<_>) = entries(directory)
+    /// Adds the instance's entries of a directory. Returns whether nothing else is there.
+    fn add_entries(&mut self, directory: &Path, is_own: IsOwn<'_>) -> Result<bool> {
+        let (own, others): (Vec<_>, Vec<_>) = try_entries(directory)?
             .into_iter()
-            .partition(|path| is_own(&file_name(path)));
+            .partition(|path| is_own(path));
         self.paths.extend(own);
 
         let shown = directory.display();
-        if !directory.exists() {
-            self.remains.push(format!(
-                "Any files in {shown}, which is missing. Its disk may not be mounted."
-            ));
+        let remains = if !directory.exists() {
+            format!("Any files in {shown}, which is missing. Its disk may not be mounted.")
         } else if others.iter().any(|path| !self.covers(path)) {
-            self.remains.push(format!(
-                "The other files in {shown}, which are not known to be this instance's."
-            ));
+            format!("The other files in {shown}, which are not known to be this instance's.")
+        } else {
+            return Ok(true);
+        };
+
+        if !self.remains.contains(&remains) {
+            self.remains.push(remains);
         }
+        Ok(false)
     }
 
     fn covers(&self, path: &Path) -> bool {
@@ -179,17 +197,34 @@ impl Inventory {
     }
 }
 
-fn is_state_entry(kind: InstanceKind, name: &str) -> bool {
+fn is_state_entry(kind: InstanceKind, path: &Path) -> bool {
+    let name = &*file_name(path);
     match kind {
         InstanceKind::Dta => {
-            let replaced_at = name.strip_prefix("replaced-");
-            STATE_ENTRIES.contains(&name) || replaced_at.is_some_and(|it| it.parse::<u64>().is_ok())
+            STATE_ENTRIES.contains(&name)
+                || name == authority::KEY_VERSIONS_FILE
+                || restore::is_restore_entry(name)
         }
-        InstanceKind::Login => {
-            [SEEN_DIR, "login.anchor", "login.applications"].contains(&name)
-                || name.starts_with("login.db")
-        }
+        InstanceKind::Login => database::is_state_entry(name),
     }
+}
+
+fn is_anchor_of(origin: Option<&str>, path: &Path) -> bool {
+    origin.is_some_and(|origin| {
+        file_name(path).starts_with(&format!("{}.", origin.replace('/', "-")))
+    })
+}
+
+/// Whether set-up writes this file to an instance's directory, without naming it in the configuration.
+fn is_config_file(path: &Path) -> bool {
+    let of_login = [
+        "verifier.toml",
+        "portal.toml",
+        "console.toml",
+        REQUEST_FILE,
+        recovery_key::PUBLIC_KEY_FILE,
+    ];
+    backup::is_dta_config_file(path) || of_login.contains(&&*file_name(path))
 }
 
 /// The links that enable the instance's units, its drop-ins and masks, and the stamps of its timers.
@@ -253,7 +288,7 @@ pub(super) fn log_origin(instance: &Instance) -> Option<String> {
 
 /// Refuses a mount at or below one of `paths`. What is mounted there may be anybody's, such as the off-site backups.
 pub(super) fn ensure_no_mount_within(paths: &[PathBuf]) -> Result {
-    for mount in mount_points() {
+    for mount in mount_points(Path::new(MOUNT_TABLE))? {
         if paths
             .iter()
             .any(|path| mount.starts_with(references::location(path)))
@@ -269,9 +304,22 @@ pub(super) fn ensure_no_mount_within(paths: &[PathBuf]) -> Result {
 }
 
 /// Unlike a comparison of devices, this finds bind mounts too.
-fn mount_points() -> Vec<PathBuf> {
-    let table = fs::read("/proc/self/mounts").unwrap_or_default();
+pub(super) fn mount_points(table: &Path) -> Result<Vec<PathBuf>> {
+    let table = fs::read(table).map_err(|error| cannot_look(table, error))?;
     let table = String::from_utf8_lossy(&table);
     let fields = table.lines().filter_map(|line| line.split(' ').nth(1));
-    fields.map(|it| it.replace("\\040", " ").into()).collect()
+
+    // The backslash comes last, so that its replacement begins no further escape.
+    let escapes = [
+        ("\\040", " "),
+        ("\\011", "\t"),
+        ("\\012", "\n"),
+        ("\\134", "\\"),
+    ];
+    let unescape = |field: &str| {
+        escapes
+            .iter()
+            .fold(field.to_owned(), |it, (from, to)| it.replace(from, to))
+    };
+    Ok(fields.map(|it| unescape(it).into()).collect())
 }

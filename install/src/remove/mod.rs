@@ -6,6 +6,7 @@
 mod inventory;
 pub(crate) mod leftovers;
 mod processes;
+mod put_back;
 mod references;
 mod relocate;
 mod remains;
@@ -199,6 +200,7 @@ fn carry_out(instance: &Instance, record: &mut RemovalRecord) -> Result<PathBuf>
     for path in &record.moved {
         relocate::move_tree(path, &destination(instance, &unfinished, path), &lock)?;
     }
+    put_back::copy_parent_modes(instance, &unfinished, &record.moved)?;
     if instance.has_systemd() {
         steps::run_checked(Command::new("systemctl").arg("daemon-reload"))?;
         processes::forget_failed_units(instance)?;
@@ -238,12 +240,14 @@ fn destination(instance: &Instance, folder: &Path, path: &Path) -> PathBuf {
 
 fn print_outcome(instance: &Instance, folder: &Path, record: &RemovalRecord) -> Result {
     let name = &instance.name;
+    let put_back = put_back::commands(instance, folder);
     if output::is_json() {
         return output::print_json(&serde_json::json!({
             "name": name,
             "folder": folder,
             "moved": record.moved,
             "remains": record.remains,
+            "put_back": put_back,
         }));
     }
 
@@ -251,6 +255,10 @@ fn print_outcome(instance: &Instance, folder: &Path, record: &RemovalRecord) -> 
         "\n{name} is removed. Its files, with any secrets, are in:\n  {}",
         folder.display()
     ));
+    print_line("\nTo put it back, run:");
+    for command in &put_back {
+        print_line(&format!("  {command}"));
+    }
     if !record.remains.is_empty() {
         print_line("\nWhat remains:");
     }
@@ -290,6 +298,24 @@ fn finished_folders(instance: &Instance) -> Vec<PathBuf> {
     let mut folders = entries(&instance.root.join(REMOVED_DIR));
     folders.retain(|it| file_name(it).starts_with(&prefix) && *it != unfinished_folder(instance));
     folders
+}
+
+/// The contents of a directory, on which a guard relies. Anything but a directory has none.
+fn try_entries(directory: &Path) -> Result<Vec<PathBuf>> {
+    match low_level::entries(directory) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => Ok(Vec::new()),
+        listed => listed.map_err(|error| cannot_look(directory, error)),
+    }
+}
+
+/// The refusal of a guard that cannot read `path`.
+fn cannot_look(path: &Path, cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    refused(format!(
+        "cannot inspect {}, so the removal may not be safe",
+        path.display()
+    ))
+    .because(cause)
+    .remedy_is("make it readable, or run the same command as root")
 }
 
 /// Unlike [`Path::exists`], this is true for a broken link.

@@ -1,6 +1,7 @@
 //! Stops an instance's units, and finds the processes that still use its files.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -10,8 +11,10 @@ use base::Result;
 use base::error::{conflict, failed};
 use cli_support::Instance;
 use cli_support::instance_files::entries;
+use rustix::io::Errno;
 
 use super::references::{is_within, location};
+use super::{cannot_look, try_entries};
 use crate::backup::{file_name, is_unit_of};
 use crate::steps;
 
@@ -76,23 +79,34 @@ pub(super) fn ensure_none_uses(paths: &[PathBuf]) -> Result {
 
 fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
     let locations = Vec::from_iter(paths.iter().map(|path| location(path)));
+
+    // The first process is missing if `/proc` is not mounted, or hides the processes of other users.
+    let processes = try_entries(proc)?;
+    if !processes.contains(&proc.join("1")) {
+        return Err(cannot_look(proc, "it does not list every process"));
+    }
+
     let mut users = Vec::new();
-    for process in entries(proc) {
+    for process in processes {
         let Ok(pid) = file_name(&process).parse::<u32>() else {
             continue;
         };
         if pid == std::process::id() {
             continue;
         }
-        let used = config_among(&process, paths).or_else(|| open_file_among(&process, &locations));
+        let used = config_among(&process, &command_line(&process)?, paths)
+            .or_else(|| open_file_among(&process, &locations));
         users.extend(used.map(|file| format!("process {pid} uses {}", file.display())));
     }
 
     // A process in a container may be hidden from this one.
     if users.is_empty() {
         let inner = locations.iter().flat_map(|path| entries(path));
-        let served = inner.chain(locations.clone()).filter(|it| is_listening(it));
-        users.extend(served.map(|socket| format!("a process listens on {}", socket.display())));
+        for path in inner.chain(locations.clone()) {
+            if is_listening(&path)? {
+                users.push(format!("a process listens on {}", path.display()));
+            }
+        }
     }
 
     if users.is_empty() {
@@ -105,10 +119,18 @@ fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
     .remedy_is("stop each of these processes, and run the same command again"))
 }
 
+/// Empty for a process that has just ended.
+fn command_line(process: &Path) -> Result<Vec<u8>> {
+    let file = process.join("cmdline");
+    fs::read(&file).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::NOENT | Errno::SRCH) => Ok(Vec::new()),
+        _ => Err(cannot_look(&file, error)),
+    })
+}
+
 /// The process's `--config`, if it is among `paths`. A proxy keeps none of its files open.
-fn config_among(process: &Path, paths: &[PathBuf]) -> Option<PathBuf> {
-    let line = fs::read(process.join("cmdline")).ok()?;
-    let line = String::from_utf8_lossy(&line).replace("\0--config=", "\0--config\0");
+fn config_among(process: &Path, line: &[u8], paths: &[PathBuf]) -> Option<PathBuf> {
+    let line = String::from_utf8_lossy(line).replace("\0--config=", "\0--config\0");
     let named = line.split('\0').skip_while(|it| *it != "--config").nth(1)?;
 
     // Only root sees the working directory of a process that guards its memory. It is most often this one's.
@@ -120,6 +142,7 @@ fn config_among(process: &Path, paths: &[PathBuf]) -> Option<PathBuf> {
     (is_among && !is_other_file(&as_seen, &file)).then_some(file)
 }
 
+/// Only root sees every process's open files. Each of an instance's servers also shows by its command line.
 fn open_file_among(process: &Path, locations: &[PathBuf]) -> Option<PathBuf> {
     entries(&process.join("fd")).iter().find_map(|descriptor| {
         let file = fs::read_link(descriptor).ok()?;
@@ -134,11 +157,16 @@ fn is_other_file(theirs: &Path, ours: &Path) -> bool {
     identity(theirs).is_some_and(|theirs| Some(theirs) != identity(ours))
 }
 
-fn is_listening(path: &Path) -> bool {
+fn is_listening(path: &Path) -> Result<bool> {
     let is_socket = path
         .symlink_metadata()
         .is_ok_and(|it| it.file_type().is_socket());
-    is_socket && UnixStream::connect(path).is_ok()
+    match is_socket.then(|| UnixStream::connect(path)) {
+        Some(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {
+            Err(cannot_look(path, error))
+        }
+        connected => Ok(connected.is_some_and(|it| it.is_ok())),
+    }
 }
 
 #[cfg(test)]
@@ -154,6 +182,11 @@ mod tests {
         let process = machine.path(format!("proc/{pid}"));
         let check = || ensure_none_in(&machine.path("proc"), &[machine.path("east")]);
         let refusal = format!("process {pid} uses {}", config.display());
+
+        assert_refused(check(), "it does not list every process");
+        fs::create_dir_all(machine.path("proc/1/cmdline")).unwrap();
+        assert_refused(check(), "cannot inspect");
+        fs::remove_dir(machine.path("proc/1/cmdline")).unwrap();
 
         for flag in ["--config\0", "--config="] {
             machine.write(

@@ -1,5 +1,6 @@
 //! The paths that configuration files name. A file that another instance names must not move.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base::Result;
@@ -11,6 +12,7 @@ use cli_support::instance_files::entries;
 use operator_protocol::log_names::AUDIT_DIR;
 
 use super::inventory::tunnel_config;
+use super::{cannot_look, try_entries};
 
 pub(super) struct PathReference {
     pub(super) file: PathBuf,
@@ -20,7 +22,7 @@ pub(super) struct PathReference {
 }
 
 pub(super) fn ensure_unused_by_others(instance: &Instance, paths: &[PathBuf]) -> Result {
-    for reference in of_others(instance) {
+    for reference in of_others(instance)? {
         // The log of an instance in `/var/lib/dta` itself looks like the state of one that is called `audit`.
         let used = match reference.key.as_str() {
             "state_dir" => reference.path.join(AUDIT_DIR),
@@ -39,37 +41,50 @@ pub(super) fn ensure_unused_by_others(instance: &Instance, paths: &[PathBuf]) ->
     Ok(())
 }
 
-pub(super) fn is_state_of_another(instance: &Instance, directory: &Path) -> bool {
-    let mut others = of_others(instance).into_iter();
-    others.any(|it| it.key == "state_dir" && resolve(&it.path) == directory)
+pub(super) fn is_state_of_another(instance: &Instance, directory: &Path) -> Result<bool> {
+    let mut others = of_others(instance)?.into_iter();
+    Ok(others.any(|it| it.key == "state_dir" && resolve(&it.path) == directory))
 }
 
+/// A file that cannot be read is left out, because a damaged instance must be removable.
 pub(super) fn of_instance(instance: &Instance) -> Vec<PathReference> {
     let mut files = entries(&instance.config_dir());
     files.push(tunnel_config(instance));
-    files.iter().flat_map(|file| in_file(file)).collect()
+    files
+        .iter()
+        .flat_map(|file| in_file(file).unwrap_or_default())
+        .collect()
 }
 
-fn of_others(instance: &Instance) -> Vec<PathReference> {
-    let mut others = Instance::candidates(&instance.root);
-    others.retain(|other| other.name != instance.name);
-
-    let files = others.iter().flat_map(|other| entries(&other.config_dir()));
-    let files = files.filter(|file| *file != tunnel_config(instance));
-    files.flat_map(|file| in_file(&file)).collect()
+fn of_others(instance: &Instance) -> Result<Vec<PathReference>> {
+    let mut found = Vec::new();
+    for other in Instance::candidates(&instance.root) {
+        if other.name == instance.name {
+            continue;
+        }
+        for file in try_entries(&other.config_dir())? {
+            if file != tunnel_config(instance) {
+                found.extend(in_file(&file)?);
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Every quoted text that looks like a path. This does not parse the file, so that a typing error in it hides no path.
-fn in_file(file: &Path) -> Vec<PathReference> {
-    let is_config = file
+fn in_file(file: &Path) -> Result<Vec<PathReference>> {
+    if file
         .extension()
-        .is_some_and(|it| it == "toml" || it == "env");
-    if !is_config || !file.is_file() {
-        return Vec::new();
+        .is_none_or(|it| it != "toml" && it != "env")
+    {
+        return Ok(Vec::new());
     }
-    let Ok(text) = files::read_text(file, MAX_FILE_LEN) else {
-        return Vec::new();
-    };
+    match file.metadata() {
+        Ok(found) if found.is_file() => {}
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(cannot_look(file, error)),
+        _ => return Ok(Vec::new()),
+    }
+    let text = files::read_text(file, MAX_FILE_LEN).map_err(|error| cannot_look(file, error))?;
 
     let mut found = Vec::new();
     for line in text.lines().filter(|it| !it.trim_start().starts_with('#')) {
@@ -83,7 +98,7 @@ fn in_file(file: &Path) -> Vec<PathReference> {
             });
         }
     }
-    found
+    Ok(found)
 }
 
 /// Whether `path` would lead nowhere once `moved` is gone.

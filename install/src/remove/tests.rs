@@ -233,3 +233,73 @@ fn a_machine_is_prepared_for_a_restore_beside_backups_but_not_during_a_removal()
         ensure_none(&east, SetupCommand::PlainDta)
     });
 }
+
+#[test]
+fn only_the_instances_own_entries_leave_a_directory_behind_a_link() {
+    let dta = TestDta::new();
+    dta.back_up();
+    let machine = &dta.machine;
+
+    let mut others = Vec::new();
+    for (directory, share) in [
+        (dta.folder(), "a"),
+        (dta.state_dir(), "b"),
+        (dta.instance.config_dir(), "c"),
+    ] {
+        let target = machine.path(share).join("east");
+        fs::create_dir(machine.path(share)).unwrap();
+        fs::rename(&directory, &target).unwrap();
+        symlink(&target, &directory).unwrap();
+        others.push(machine.write(target.join("payroll.tar"), ""));
+    }
+    machine.write("b/east/key-names.json", "");
+
+    remove_east(machine).unwrap();
+    let left = ["a/east", "b/east", "c/east"].map(|it| entries(&machine.path(it)));
+    assert_eq!(left.concat(), others);
+}
+
+#[test]
+fn every_file_of_a_login_services_state_leaves_a_shared_directory() {
+    let machine = TestMachine::new();
+    let setting = format!("state_dir = '{}'", machine.path("data").display());
+    machine.write("etc/dta/east/verifier.toml", setting);
+    for ending in [
+        "db",
+        "db-wal",
+        "replaced-1.db",
+        "replaced-2.db-wal",
+        "refunds",
+        "upgraded",
+    ] {
+        machine.write(format!("data/login.{ending}"), "");
+    }
+    let other = machine.write("data/login.html", "");
+
+    remove_east(&machine).unwrap();
+    assert_eq!(entries(&machine.path("data")), [other]);
+}
+
+#[test]
+fn a_guard_that_cannot_look_refuses() {
+    let machine = machine_with_east();
+    assert_refused(
+        inventory::mount_points(&machine.path("mounts")),
+        "cannot inspect",
+    );
+
+    let neighbour = machine.write(
+        "etc/dta/west/proxy.toml",
+        " ".repeat(MAX_FILE_LEN as usize + 1),
+    );
+    machine.assert_refuses("proxy.toml, so the removal may not be safe", || {
+        remove_east(&machine)
+    });
+
+    fs::remove_file(neighbour).unwrap();
+    symlink("north", machine.path("etc/dta/north")).unwrap();
+    assert_refused(
+        remove_east(&machine),
+        "north, so the removal may not be safe",
+    );
+}

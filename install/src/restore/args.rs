@@ -28,7 +28,7 @@ pub struct RestoreArgs {
     /// A backup folder or a copy of it, one of its nightly-* files, or a file written by `dta backup --out`.
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
-    /// Only check that the backup can be restored. This changes nothing, and needs no HSM.
+    /// Only check that the backup can be restored. This changes nothing. For a D-TA, it asks the HSM for the seal key.
     #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
@@ -50,6 +50,9 @@ pub struct RestoreArgs {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = DTA_HEADING)]
 pub(super) struct DtaRestoreArgs {
+    /// With --check: check only the files, on a machine that cannot reach the HSM.
+    #[arg(long, requires = "check")]
+    pub(super) without_hsm: bool,
     /// Replace the existing state even if it is still usable. A copy of that state is kept.
     #[arg(long)]
     pub(super) replace: bool,

@@ -152,7 +152,7 @@ impl<'a> DtaRestore<'a> {
         })
     }
 
-    /// Finds all that the restore would refuse, as far as that shows without the HSM and the holders.
+    /// Finds all that the restore would refuse, as far as that shows without the holders.
     fn check(&self) -> Result {
         self.print_backup();
         self.ensure_valid_files()?;
@@ -179,9 +179,22 @@ impl<'a> DtaRestore<'a> {
             print_wrapped("note: ", &note);
         }
 
-        let authority = self.backup.chain().authority_id();
-        self.restore
-            .print_check_passed(json!({ "authority_id": authority, "log_entries": log_entries }))
+        // A recovery needs no seal key.
+        let needs_hsm = !self.flags.new_hsm && !self.flags.without_hsm;
+        let seal_key = needs_hsm.then(|| self.find_seal_key()).transpose()?;
+        if let Some(key) = &seal_key {
+            let found = format!(
+                "The token {} has its seal key {}.",
+                key.token_label, key.key_label
+            );
+            terminal_io::print_line(&found);
+        }
+
+        self.restore.print_check_passed(json!({
+            "authority_id": self.backup.chain().authority_id(),
+            "log_entries": log_entries,
+            "seal_key": seal_key.map(|key| key.key_label),
+        }))
     }
 
     fn run(&self) -> Result {

@@ -169,12 +169,14 @@ impl DtaRestore<'_> {
         }
 
         let manifest = self.backup.chain().current();
-        let tokens = manifest
-            .hsm_keys
-            .iter()
-            .map(|key| format!("{} (serial {})", key.token_label, key.hsm));
+        let tokens = manifest.hsm_keys.iter().map(|key| {
+            format!(
+                "{} of the token {} (serial {})",
+                key.key_label, key.token_label, key.hsm
+            )
+        });
         let mut remedy = format!(
-            "{}. The backup can be decrypted with the token {}. Select the token with --module, --token-label and --token-serial",
+            "{}. The backup needs the seal key {}. If another token has that key, select it with --module, --token-label and --token-serial",
             error.remedy().unwrap_or_default(),
             Vec::from_iter(tokens).join(" or ")
         );

@@ -17,6 +17,7 @@ mod login;
 mod old_log;
 mod progress;
 mod recovery;
+mod seal_key_check;
 mod state_swap;
 
 use std::fs::{self, File, Permissions};
@@ -41,13 +42,14 @@ use self::args::ensure_no_flags;
 use self::backup_source::BackupSource;
 pub use self::database::restore_database;
 pub(crate) use self::progress::{is_restore_using_folder, is_unfinished};
+pub(crate) use self::state_swap::is_restore_entry;
 use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};
 use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;
 use crate::steps;
 
 /// This file is in the backup folder while a restore copies backups into it.
-const COPY_IN_PROGRESS_FILE: &str = ".arriving";
+pub(crate) const COPY_IN_PROGRESS_FILE: &str = ".arriving";
 /// The name that `copy-backup` gets below another root, so that a practice restore never writes to the real off-site
 /// backup.
 const DISABLED_COPY_PROGRAM: &str = "copy-backup.disabled";
@@ -217,7 +219,11 @@ impl<'a> InstanceRestore<'a> {
             } else {
                 "file"
             };
-            terminal_io::print_line(&format!("\nThis {noun} can be restored."));
+            let verdict = match self.args.dta.without_hsm {
+                true => "is intact. No HSM was asked for its seal key",
+                false => "can be restored",
+            };
+            terminal_io::print_line(&format!("\nThis {noun} {verdict}."));
             return Ok(());
         }
 
@@ -456,7 +462,7 @@ impl<'a> InstanceRestore<'a> {
         let arriving = own.join(COPY_IN_PROGRESS_FILE);
         if !copy.starts_with(&own) && (!self.is_in_local_folder() || arriving.exists()) {
             // What another copy has left stays in the folder, and so in the next copy.
-            let aside = own.join(format!("earlier-{}", unix_seconds()));
+            let aside = own.join(format!("{}{}", backup::EARLIER_PREFIX, unix_seconds()));
             let mut left = entries(&own);
             left.retain(|path| *path != aside);
             if !self.is_in_local_folder() && !left.is_empty() {

@@ -14,6 +14,15 @@ use cli_support::instance_files::{create_error, entries};
 
 pub(super) const STATE_FILE: &str = "state.db";
 const REPLACED_PREFIX: &str = "replaced-";
+const INCOMING_DIR: &str = "incoming";
+const ARRIVED_DIR: &str = "arrived";
+
+/// Whether a restore writes an entry of this name to a D-TA's state directory.
+pub(crate) fn is_restore_entry(name: &str) -> bool {
+    let replaced_at = name.strip_prefix(REPLACED_PREFIX);
+    [INCOMING_DIR, ARRIVED_DIR].contains(&name)
+        || replaced_at.is_some_and(|it| it.parse::<u64>().is_ok())
+}
 
 pub(super) struct StagingDirs {
     pub(super) state_dir: PathBuf,
@@ -25,8 +34,8 @@ pub(super) struct StagingDirs {
 impl StagingDirs {
     pub(super) fn new(state_dir: PathBuf) -> Self {
         Self {
-            incoming: state_dir.join("incoming"),
-            arrived: state_dir.join("arrived"),
+            incoming: state_dir.join(INCOMING_DIR),
+            arrived: state_dir.join(ARRIVED_DIR),
             state_dir,
         }
     }

@@ -217,7 +217,26 @@ fn a_check_refuses_a_backup_from_before_a_reshare() {
         "--check",
         "was made before a reshare",
     );
-    restore(&dta.machine.args("~/var/backups/dta/east --check")).unwrap();
+    restore(
+        &dta.machine
+            .args("~/var/backups/dta/east --check --without-hsm"),
+    )
+    .unwrap();
+}
+
+#[test]
+fn a_configuration_whose_state_has_not_arrived_does_not_hide_the_last_backup() {
+    let dta = TestDta::new();
+    let set = dta.back_up();
+    let newest = || BackupSource::locate(&dta.folder(), None).map(|source| source.state);
+
+    let later = dta
+        .machine
+        .write(dta.folder().join("nightly-2999-01-01T000000.config"), "");
+    assert_eq!(newest().unwrap(), set.state_file());
+
+    fs::rename(&later, later.with_extension("backup")).unwrap();
+    assert_refused(newest(), "000000.config is missing");
 }
 
 #[test]

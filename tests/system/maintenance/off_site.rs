@@ -62,6 +62,17 @@ fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
 }
 
 #[test]
+fn the_written_program_still_copies_after_the_operator_has_added_a_command() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup; timeout 300 "$0" backup"#)
+        .ok();
+    assert_copied(&east);
+}
+
+#[test]
 fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {
@@ -258,4 +269,38 @@ fn a_restore_below_another_root_never_writes_to_the_off_site_backup() {
 
     practice.sh("dta backup --copy-to ../away").ok();
     assert_copied(&practice);
+}
+
+#[test]
+fn a_check_passes_only_if_an_hsm_has_the_backups_seal_key() {
+    let world = TestDeployment::new();
+    let mut east = world.dta("east");
+    east.sh(&format!("cp -a {FOLDER} ../before")).ok();
+    let check = "dta restore ../before --check";
+    assert_output_contains(east.sh(check).ok(), "has its seal key dta-seal-");
+
+    east.sh(&format!(
+        "dta reshare --root . --yes --share ../east-shares/*.share {}",
+        east.holder()
+    ))
+    .ok();
+    east.servers.clear();
+
+    assert_output_contains(east.sh(check).failed(5), "no HSM could be asked");
+    let files_only = east.sh(&format!("{check} --without-hsm")).ok();
+    assert_output_contains(&files_only, "No HSM was asked");
+    assert!(!files_only.contains("can be restored"), "{files_only}");
+
+    let refusal = east.sh(&format!("{check} --root .")).failed(4);
+    assert_output_contains(refusal, "no longer has the seal key");
+    east.sh(&format!("dta restore {FOLDER} --check --root ."))
+        .ok();
+
+    east.lose();
+    let (empty, restore) = restoring::replacement(&world, "east2", "east");
+    let refusal = empty
+        .sh(&restore.replace("east-kept/folder", "before"))
+        .failed(4);
+    assert_output_contains(&refusal, "The backup needs the seal key");
+    assert!(!refusal.contains("can be decrypted"), "{refusal}");
 }

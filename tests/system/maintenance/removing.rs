@@ -95,6 +95,29 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
 }
 
 #[test]
+fn a_removed_instance_is_put_back_with_the_modes_of_its_parents() {
+    let world = TestDeployment::new();
+    let east = initialised(&world, "");
+    let modes =
+        "find . -name dta-removed -prune -o ! -name removal.json -printf '%p %u %m\\n' | sort";
+    let before = east.sh(&format!("chmod 751 var; {modes}")).ok();
+
+    let printed = east.sh(REMOVE).ok();
+    assert_output_contains(&printed, "To put it back, run");
+    assert_eq!(east.sh("stat -c %a var/lib/dta-removed").ok(), "700\n");
+    for command in printed.lines().filter(|line| line.starts_with("  tar ")) {
+        east.sh(command).ok();
+    }
+    assert_eq!(east.sh(modes).ok(), before);
+
+    east.sh(&format!(
+        "rm -r var/lib/dta-removed; {REMOVE}; cp -a {FOLDER}/. ."
+    ))
+    .ok();
+    assert_eq!(east.sh(modes).ok(), before);
+}
+
+#[test]
 fn a_removal_needs_the_name_twice() {
     let world = TestDeployment::new();
     let east = initialised(&world, "");

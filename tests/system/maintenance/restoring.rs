@@ -784,7 +784,7 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
     east.sh(&restore).ok();
     east.sh("grep later etc/dta/east/proxy.toml; cd ../east-kept/folder; for one in nightly-*; do cmp $one ../../east2/var/backups/dta/east/$one; done").ok();
     // The log of the backups from before the restore is among the old ones by now.
-    east.sh("cd var/backups/dta/east; dta restore . --check --backup $(ls *.backup | head -n 1)")
+    east.sh("cd var/backups/dta/east; dta restore . --check --root ../../../.. --backup $(ls *.backup | head -n 1)")
         .ok();
 }
 
@@ -997,7 +997,7 @@ fn a_folder_whose_state_or_log_was_changed_is_refused_although_its_checksums_fit
 
         let [old, new] = [old, new].map(|content| hex::encode(base::sha256(&content).0));
         empty.sh(&format!(
-            "sed -i s/{old}/{new}/ copy/*.config; dta restore copy --check --root ."
+            "sed -i s/{old}/{new}/ copy/*.config; dta restore copy --check --without-hsm --root ."
         ))
     };
 

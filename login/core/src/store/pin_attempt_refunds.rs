@@ -17,7 +17,7 @@ use super::{LoginDatabase, LoginStore};
 use crate::Result;
 use crate::ids::{DeviceId, UserId};
 
-const FILE: &str = "login.refunds";
+pub(super) const FILE: &str = "login.refunds";
 const MAX_PENDING_REFUNDS: usize = 10_000;
 
 /// Names one counting of an attempt. The same answer, counted by another verifier, has another receipt.

@@ -266,7 +266,7 @@ fn machine_and_hsm_are_lost_after_a_reshare_and_before_the_hsms_next_backup() {
         .skip_while(|word| *word != "--backup");
     let earlier = advice.nth(1).unwrap().trim_end_matches(',');
 
-    let check = format!("dta restore ../away/east --check --backup {earlier}");
+    let check = format!("dta restore ../away/east --check --without-hsm --backup {earlier}");
     assert_output_contains(
         scenario.east.sh(&check).failed(4),
         "Decrypting it requires an HSM that still has the seal key of epoch 1",

@@ -57,7 +57,7 @@ impl LossScenario {
         self.east.servers.clear();
         fs::remove_dir_all(&self.east.root).unwrap();
         self.east = self.world.machine(directory, "east");
-        self.run("dta restore ../away/east --check; cp -a ../safe/. .");
+        self.run("dta restore ../away/east --check --without-hsm; cp -a ../safe/. .");
     }
 
     /// Destroys the machine, and brings the D-TA back on an empty one in this directory.
