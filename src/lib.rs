@@ -16,7 +16,6 @@ mod csv;
 mod customer_keys;
 mod error_output;
 mod help;
-mod ignored_arguments;
 mod synonyms;
 
 use std::io::{ErrorKind, IsTerminal};
@@ -288,10 +287,6 @@ fn read_command_line() -> Result<Cli> {
     if cli.json && !help::has_json(&name) {
         let what = format!("`{name}` has no --json\n");
         clap::Error::raw(clap::error::ErrorKind::UnknownArgument, what).exit();
-    }
-
-    for (argument, mode) in ignored_arguments::find(&program, &matches) {
-        cli_support::ignored_args::warn(&argument, &mode);
     }
     Ok(cli)
 }

@@ -132,7 +132,7 @@ pub(crate) fn open(
         {
             backups.record_event(&event);
         }
-        if entry.is_one_of(&PlanTracker::TRACKED_EVENTS)
+        if entry.is_one_of(PlanTracker::TRACKED_EVENTS)
             && let Ok(event) = entry.event()
         {
             plans.record_event(&event);

@@ -146,6 +146,11 @@ impl StatusTracker {
         }
     }
 
+    /// When the backup was made, if a restore from it awaits its first unlock.
+    pub(crate) fn restored_from(&self) -> Option<u64> {
+        lock(&self.restore).map(|restore| restore.backup_made)
+    }
+
     /// Adds the drills, the destroyed seal keys and the restore that the log records, and the program's hash.
     pub(crate) fn with_startup_state(
         self,
@@ -354,7 +359,7 @@ impl StatusTracker {
             // After a restart, a lost seal key or a damaged database would prevent the next unlock.
             must_keep_running: rescue.is_some()
                 || (is_unlocked && self.conditions.is_degraded(ConditionSource::StateCheck)),
-            restored_from: lock(&self.restore).map(|restore| restore.backup_made),
+            restored_from: self.restored_from(),
             audit: AuditLogReport {
                 size: self.log.statistics().entries,
                 state: blocked.map_or(AuditLogState::Ready, |_| AuditLogState::Blocked),

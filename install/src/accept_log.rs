@@ -6,7 +6,7 @@ use base::Result;
 use base::error::{error_chain, refused};
 use base::plural::{pluralise, pluralise_with};
 use cli_support::VERIFIER_USER;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use client::{Client, Config, LogReview, failure};
@@ -231,7 +231,7 @@ impl LogAcceptanceArgs {
         );
 
         let otherwise = "the D-TA's replies will still be refused; tell its operators and auditors";
-        confirm(self.yes, "Have they confirmed it?", otherwise)?;
+        confirm(self.yes, Question::AcceptNewLog, otherwise)?;
         Ok(Some(shown))
     }
 

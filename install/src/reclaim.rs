@@ -7,7 +7,7 @@ use audit::OperatorIdentity;
 use base::{Error, ExitKind, Result};
 use ceremony::cli::{STATE_ENTRIES, spawn_hsm};
 use cli_support::InstanceKind;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::{OperatorSocketArgs, login_uid};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
@@ -64,7 +64,7 @@ pub fn reclaim(args: &HsmReclaimArgs) -> Result {
     );
     confirm(
         args.yes,
-        "Is this the machine that customers use, and not an older snapshot?",
+        Question::ReclaimHsms,
         "find out which machine customers use (docs/reference/operations/troubleshooting.md)",
     )?;
 

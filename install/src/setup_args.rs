@@ -23,6 +23,16 @@ use crate::certificate::{
 };
 use crate::setup::monitoring::MonitorArgs;
 
+/// The flags of `dta setup` that only a D-TA takes.
+const DTA_FLAGS: [&str; 6] = [
+    "public_authority",
+    "softhsm",
+    "module",
+    "token_label",
+    "pin_file",
+    "anchor_dir",
+];
+
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
 /// It prompts for anything that the flags do not set, overwrites nothing, and finishes by running `dta doctor`.
@@ -31,8 +41,10 @@ use crate::setup::monitoring::MonitorArgs;
     after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
     dta setup login --issuer https://login.example --customer customer.toml --self-signed\n  \
     dta setup login --join copy-of-the-first --self-signed",
-    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"]),
-    mut_arg("database", |flag| flag.requires("issuer")),
+    group = clap::ArgGroup::new("login").conflicts_with_all(DTA_FLAGS),
+    mut_arg("database", |flag| flag.requires("issuer").conflicts_with_all(DTA_FLAGS)),
+    mut_arg("database_password_file", |flag| flag.conflicts_with("join").conflicts_with_all(DTA_FLAGS)),
+    mut_arg("database_ca_file", |flag| flag.conflicts_with("join").conflicts_with_all(DTA_FLAGS)),
     mut_arg("balancers", |flag| flag.requires("login")),
     mut_arg("behind_proxy", |flag| flag.requires("login"))
 )]
@@ -46,8 +58,11 @@ pub struct SetupArgs {
     #[arg(long, value_name = "URL", requires = "customer", group = "login")]
     pub(crate) issuer: Option<Origin>,
     /// The login service's customer.toml, which names the D-TAs. It is copied, with its key.
-    #[arg(long, value_name = "FILE", requires = "issuer")]
+    #[arg(long, value_name = "FILE", requires = "issuer", conflicts_with_all = DTA_FLAGS)]
     pub(crate) customer: Option<PathBuf>,
+    /// Allow a login service with one D-TA, whose operators can then impersonate every user.
+    #[arg(long, requires = "issuer", conflicts_with = "join", conflicts_with_all = DTA_FLAGS)]
+    pub(crate) single_dta: bool,
     /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
     #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
     pub(crate) join: Option<PathBuf>,
@@ -298,17 +313,6 @@ impl CertificateArgs {
 
     fn names_a_certificate(&self) -> bool {
         self.self_signed || self.tls_cert.is_some() || self.tls_key.is_some()
-    }
-
-    /// Warns that the flags are ignored. `dta setup` has always accepted them for a portal without TLS.
-    pub(crate) fn warn_if_given(&self) {
-        let flags = [
-            ("--self-signed", self.self_signed),
-            ("--tls-cert", self.tls_cert.is_some()),
-            ("--tls-key", self.tls_key.is_some()),
-            ("--ca-file", self.ca_file.is_some()),
-        ];
-        cli_support::ignored_args::warn_if_given(&flags, "for a portal that does not use TLS");
     }
 
     /// Refuses the flags, for a service that has no certificate of its own.

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use base::error::usage;
+use base::error::{refused, usage};
 use base::plural::pluralise;
 use base::{Error, ExitKind, Result};
 use ceremony::keys::sharefile::ShareFileName;
-use cli_support::confirmation::confirm;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::operator::{AuthorityState, StatusReport};
@@ -102,8 +101,10 @@ impl GuidedUnlock<'_> {
             "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would \
              refuse the new one. Agree only if you know that the machine was lost.",
         );
-        let otherwise = "run the same command again, with another holder";
-        confirm(false, "Forget the old log?", otherwise)?;
+        if !terminal_io::ask_yes("Forget the old log?")? {
+            return Err(refused("you answered no")
+                .remedy_is("run the same command again, with another holder"));
+        }
 
         self.forget_log(&key).map(|()| Some(key))
     }

@@ -514,7 +514,7 @@ why "Once every member has a backup with its threshold share, the old secrets ar
 for name in one two three; do
   run dta backup "$name" --root "$DEMO"
 done
-run "${SPLIT[@]}" --finish </dev/null
+run "${SPLIT[@]}" --finish --yes </dev/null
 run dta request key --config "$DEMO/shop/customer.toml"
 passed "The holders agree, and the shop's key is split among all three. Nobody ever has it whole." 'any 2 of 3'
 

@@ -29,7 +29,7 @@ pub(crate) struct DemoArgs {
     #[arg(long)]
     verbose: bool,
     /// Stop the demo and remove its directory.
-    #[arg(long, conflicts_with = "once")]
+    #[arg(long, conflicts_with_all = ["once", "verbose"])]
     clean: bool,
 }
 

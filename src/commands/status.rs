@@ -3,7 +3,7 @@
 use base::degraded::DegradedLevel;
 use base::plural::pluralise;
 use base::{Error, ExitKind, Result};
-use cli_support::confirmation::{confirm, is_interactive};
+use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io;
@@ -33,6 +33,9 @@ pub(crate) struct StatusArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta lock east", arg = cli_support::name_argument(cli_support::DTA_NAME_HELP))]
 pub(crate) struct LockArgs {
+    /// Lock without asking, even if the authority cannot be unlocked again.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     socket: OperatorSocketArgs,
 }
@@ -70,20 +73,15 @@ fn run_status(socket: &OperatorSocketArgs) -> Result {
 }
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {
-    // A script's lock may be urgent, so it waits for no status.
-    if is_interactive()
-        && args
-            .socket
-            .status()
-            .is_ok_and(|status| status.must_keep_running)
-    {
+    // An urgent lock waits for no status.
+    if !args.yes && args.socket.status()?.must_keep_running {
         terminal_io::print_diagnostic(
             "warning: ",
             "this authority cannot be unlocked again, and may hold the only usable copy of the secrets.",
         );
         confirm(
             false,
-            "Lock it anyway?",
+            Question::LockForGood,
             "follow the advice that `dta status` prints",
         )?;
     }

@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
-use base::error::{failed, refused};
+use base::error::failed;
 use base::files;
 use base::{Error, ExitKind, Result};
 use clap::Subcommand as _;
-use cli_support::confirmation::is_interactive;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::output;
-use cli_support::terminal_io::{self};
 use login::email::PhoneNumber;
 use login::roster::UserRoster;
 use login::users::UserUpdate;
@@ -233,7 +232,7 @@ struct UserImportArgs {
     #[arg(long)]
     keep_going: bool,
     /// Report the next import as overdue unless it runs within this time. 0 means that no further import is expected.
-    #[arg(long, value_name = "HOURS")]
+    #[arg(long, value_name = "HOURS", conflicts_with = "dry_run")]
     next_within: Option<u16>,
     /// Continue even if most users would be disabled, or the console would lose its last administrator.
     #[arg(long)]
@@ -467,7 +466,7 @@ fn set(
     Ok(())
 }
 
-/// Shows what came to the user through the help desk, and asks at a terminal. Returns the version that it has shown.
+/// Shows what came to the user through the help desk, and asks. Returns the version that it has shown.
 fn confirm_promotion(owner: &UserView, group: &str, yes: bool) -> Result<Option<String>> {
     let name = &owner.user.name;
     let warnings = owner.through_help_desk();
@@ -477,12 +476,11 @@ fn confirm_promotion(owner: &UserView, group: &str, yes: bool) -> Result<Option<
         );
         warnings.iter().for_each(|warning| eprintln!("  {warning}"));
 
-        let question = format!("Does all of that belong to {name}, who will join {group}?");
-        if !yes && is_interactive() && !terminal_io::ask_yes(&question)? {
-            return Err(refused("nothing was changed").remedy_is(
-                "revoke the suspicious devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
-            ));
-        }
+        confirm(
+            yes,
+            Question::PromoteUser,
+            "revoke the suspicious devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
+        )?;
     }
     Ok(owner.version().map(str::to_owned))
 }

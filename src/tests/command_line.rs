@@ -93,12 +93,6 @@ fn words_of(example: &str) -> Result<Vec<String>, String> {
     Ok(words.map(str::to_owned).collect())
 }
 
-fn has_an_ignored_argument(words: &[String]) -> bool {
-    let mut program = Cli::command();
-    let parsed = program.try_get_matches_from_mut(words);
-    parsed.is_ok_and(|matches| !ignored_arguments::find(&program, &matches).is_empty())
-}
-
 #[test]
 fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
     let mut faults = Vec::new();
@@ -113,7 +107,6 @@ fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
             count += 1;
             let message = match words_of(&example) {
                 Err(message) => message,
-                Ok(words) if has_an_ignored_argument(&words) => "an argument is ignored".to_owned(),
                 Ok(words) => match Cli::try_parse_from(words) {
                     // Placeholder hashes are abbreviated.
                     Err(error)
@@ -283,7 +276,6 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         "src/commands/user.rs",
         "src/commands/manual.rs",
         "src/help.rs",
-        "src/ignored_arguments.rs",
         "ceremony/src/recover/command.rs",
         "ceremony/src/restore/command.rs",
         "ceremony/src/change/hsms/command.rs",
@@ -309,4 +301,84 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         .lines()
         .filter(|line| !may_name.iter().any(|path| line.starts_with(path)));
     assert_eq!(Vec::from_iter(faults), [""; 0]);
+}
+
+#[test]
+fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
+    for (line, ignored) in [
+        ("ceremony reshare --submit a.txt --json", "plan.toml"),
+        ("ceremony reshare plan.toml --open", "--out new"),
+        ("ceremony reshare --show", "--holder-key a"),
+        ("ceremony reshare --commit --out new", "--waive dave"),
+        ("ceremony reshare --abort", "--approval a"),
+        ("ceremony reshare plan.toml --remote r", "--instance east"),
+        ("ceremony reshare plan.toml --out new", "--answer a"),
+        ("hsm add --show", "--minutes 5"),
+        ("hsm add --commit --out new", "--hsm-socket s"),
+        ("hsm add plan.toml --remote r", "--out new"),
+        ("hsm remove --finish", "--approval a"),
+        ("hsm plan --remove 7f", "--hsm-socket s"),
+        ("hsm check --instance east", "--token-serial 7f"),
+        ("hsm check --config c", "--root r"),
+        ("ceremony drill --domain --backup b", "--close"),
+        ("ceremony drill --domain --backup b", "--socket s"),
+        ("ceremony drill --close", "--out report"),
+        ("ceremony drill --backup b", "--out report"),
+        ("ceremony drill --request r", "--backup b"),
+        (
+            "ceremony plan --authority a --m 1 --holder-pub h --succeeds s",
+            "--so-pin-file f",
+        ),
+        ("ceremony approve order --of plan --holder-key k", "--tidy"),
+        (
+            "ceremony rehearse plan.toml --onto a:1=paper",
+            "--for recover",
+        ),
+        ("ceremony run plan.toml --out new", "--passphrase-file f"),
+        ("ceremony admin renew --out new --copies 2", "--approval a"),
+        ("holder inspect a.share", "--manifest m"),
+        ("unlock --remote r", "--yes"),
+        ("unlock --socket s", "--out answer"),
+        ("unlock", "--pin-file f"),
+        ("customer join acme --show", "--passphrase-file f"),
+        ("customer join acme --submit a.txt", "--out request"),
+        ("customer key add acme --signed-by s", "--plan p"),
+        ("demo --clean", "--verbose"),
+        ("setup east --softhsm", "--customer c"),
+        ("setup login --join first", "--database-ca-file Cargo.toml"),
+        ("setup login --join first", "--single-dta"),
+        ("certificate install --self-signed", "--tls-key Cargo.toml"),
+        ("restore folder --check", "--replace"),
+        ("restore folder --check --new-hsm", "--plan p"),
+        ("login change --from first", "--stolen"),
+        ("user import users.csv --dry-run", "--next-within 2"),
+        ("audit prove --since c --out p", "--shard s"),
+        (
+            "audit witness cosign --witness w --vkey v --log l --out o",
+            "--proof p",
+        ),
+        ("request revocations --dta east", "--force"),
+        ("request split --restart", "--yes"),
+        (
+            "request time-permit --from-file f --out o",
+            "--device-key k",
+        ),
+        ("device enroll --invitation i --device d", "--key k2"),
+        ("device enroll --config c --id i --device d", "--ca-file f"),
+        ("device login --device d", "--key k2"),
+        (
+            "device login --device d --at https://a.example",
+            "--no-permit",
+        ),
+    ] {
+        let parse = |line: &str| Cli::try_parse_from(format!("dta {line}").split(' ')).err();
+        assert!(parse(line).is_none(), "{line}: {:?}", parse(line));
+
+        let kind = parse(&format!("{line} {ignored}")).map(|error| error.kind());
+        let is_refused = matches!(
+            kind,
+            Some(ErrorKind::ArgumentConflict | ErrorKind::MissingRequiredArgument)
+        );
+        assert!(is_refused, "{line} {ignored}: {kind:?}");
+    }
 }

@@ -127,8 +127,11 @@ exits 4 operate "${reshare[0]}"
 approve east-reshare-2.toml
 exits 4 operate "${reshare[1]}" "at this keyboard?" n
 cp "$work"/east/root/east-reshare-2-request.txt "$home"
-at_home 'for who in ann cy dave; do
+at_home 'words() { dta holder inspect $1.holder.pub --json | sed -E "s/.*\"$2\":\"([^\"]*)\".*/\1/"; }
+for who in ann cy dave; do
   dta answer east-reshare-2-request.txt --purpose reshare --plan east-reshare-2.toml --out $who.txt \
+    --fingerprint "dave=$(words dave words)" --fingerprint "xena=$(words xena approver_words)" \
+    --fingerprint "yves=$(words yves approver_words)" \
     --holder-key $who.holder --passphrase-file passphrase $(find . -name "east-unlock-$who-*.share" -printf "--share %p")
 done'
 mv "$home"/{ann,cy,dave}.txt "$work/east/root"

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use audit::LoggedQuorum;
 use hsm_client::HsmClient;
 use operator_protocol::approval::{SignedApproval, TooFewApprovals, VerifiedApprovals};
 use operator_protocol::change::{ChangePlan, ProposalError, SignedProposal, steps};
+use operator_protocol::log_names::logged_approver_key;
 use operator_protocol::operator::OpenChangeReply;
 use operator_protocol::plan::Approvable;
 use operator_protocol::session::QuorumSession;
 use operator_protocol::steps::{CeremonyStep, CompletedSteps};
 use operator_protocol::transcript::TranscriptHsmToken;
+use quorum::HolderSet;
 use wire::{Problem, ProblemType};
 
 use super::ChangeKind;
@@ -24,6 +27,8 @@ pub(super) struct ApprovedChange<P> {
     /// The text of the plan, for holders who answer remotely.
     text: String,
     pub(super) approved: VerifiedApprovals,
+    /// Whether every holder has signed the plan in place of the approvers in force.
+    pub(super) approvers_overridden: bool,
     pub(super) steps: CompletedSteps,
     /// How long the holders have to answer.
     lifetime: Duration,
@@ -97,6 +102,11 @@ impl Controller {
         };
         let approved = VerifiedApprovals::check_numbered(&plan, approvals).map_err(refuse)?;
 
+        // The operator writes the plan, and could leave the approvers out.
+        let in_force = self.shared.plans.approvers().unwrap_or_default();
+        let holders = &controller.state.chain().current().unlock;
+        let approvers_overridden = check_approvers_in_force(&in_force, holders, &approved)?;
+
         let mut steps_taken = CompletedSteps::default();
         steps_taken.record_step(plan.plan_checked_step(), now()?);
         if plan.approval().is_some() {
@@ -108,6 +118,7 @@ impl Controller {
             plan,
             text,
             approved,
+            approvers_overridden,
             steps: steps_taken,
             lifetime,
         })
@@ -141,6 +152,47 @@ impl Controller {
                 Problem::new(ProblemType::HsmUnavailable, detail)
             })
     }
+}
+
+/// A change needs M of the approvers in force. If they are lost, all N `holders` sign instead, and the result is `true`.
+fn check_approvers_in_force(
+    in_force: &LoggedQuorum,
+    holders: &HolderSet,
+    approved: &VerifiedApprovals,
+) -> Result<bool, Problem> {
+    let signatures = approved.all_signatures();
+    let signers = Vec::from_iter(signatures.iter().map(|signed| signed.approval.sign_key));
+
+    let (signed, missing): (Vec<_>, Vec<_>) = in_force.people.iter().partition(|person| {
+        signers
+            .iter()
+            .any(|key| person.keys == Some(logged_approver_key(key)))
+    });
+    if signed.len() >= usize::from(in_force.m) {
+        return Ok(false);
+    }
+    if holders
+        .roster()
+        .iter()
+        .all(|holder| signers.contains(&holder.sign_key))
+    {
+        return Ok(true);
+    }
+
+    let missing = Vec::from_iter(missing.iter().map(|person| person.name.as_str()));
+    let detail = format!(
+        "every change needs {} of this D-TA's approvers, but the plan has the approval of {}; missing: {}",
+        in_force.m,
+        signed.len(),
+        missing.join(", ")
+    );
+    let remedy = "have them run `dta ceremony approve` on this exact plan, even if it does not list them. Pass each \
+        approval with --approval, or put it into the directory of `dta reshare`. If the approvers are lost, every \
+        holder must approve the plan instead";
+    Err(with_remedy(
+        Problem::new(ProblemType::NotPermitted, detail),
+        Some(remedy),
+    ))
 }
 
 /// The token's description of itself.

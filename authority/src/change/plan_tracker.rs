@@ -1,29 +1,29 @@
-//! Finds in the audit log the plan of this D-TA's latest initial ceremony, recovery or reshare.
+//! Finds in the audit log the plan of this D-TA's latest initial ceremony, recovery or reshare, and its approvers.
 //!
-//! The log has the hash of each ceremony's transcript, and the transcript names the plan. This identifies the approvers
-//! without storing them. A new log started after a restore names no plan.
+//! The log has the hash of each ceremony's transcript, which names the plan, and the hashes of the approvers' keys. The
+//! state directory has neither, so a new log that a restore has begun records none until the next reshare.
 
 use std::sync::Mutex;
 
-use audit::{AuditEvent, EventName};
+use audit::{AuditEvent, EventName, LoggedQuorum, PowerTracker};
 use base::Hash;
 use base::sync::lock;
 
-/// The latest transcript that the log names.
+/// What the log says about the latest plan.
 #[derive(Debug, Default)]
-pub(crate) struct PlanTracker(Mutex<Option<Hash>>);
+pub(crate) struct PlanTracker {
+    transcript: Mutex<Option<Hash>>,
+    powers: Mutex<PowerTracker>,
+}
 
 impl PlanTracker {
     /// The events that the tracker records.
-    pub(crate) const TRACKED_EVENTS: [EventName; 4] = [
-        EventName::CeremonyInit,
-        EventName::CeremonyRecover,
-        EventName::Reshared,
-        EventName::ShardOpened,
-    ];
+    pub(crate) const TRACKED_EVENTS: &[EventName] = &PowerTracker::EVENTS;
 
     /// Records a log entry.
     pub(crate) fn record_event(&self, event: &AuditEvent) {
+        lock(&self.powers).record_event(event);
+
         let now = match event {
             AuditEvent::CeremonyInit { transcript, .. }
             | AuditEvent::Reshared { transcript, .. }
@@ -31,11 +31,16 @@ impl PlanTracker {
             AuditEvent::CeremonyRecover { transcript, .. } => Some(*transcript),
             _ => return,
         };
-        *lock(&self.0) = now;
+        *lock(&self.transcript) = now;
     }
 
     pub(crate) fn transcript(&self) -> Option<Hash> {
-        *lock(&self.0)
+        *lock(&self.transcript)
+    }
+
+    /// The approvers in force. `None` if the log does not record them.
+    pub(crate) fn approvers(&self) -> Option<LoggedQuorum> {
+        lock(&self.powers).current().approvers.clone()
     }
 }
 

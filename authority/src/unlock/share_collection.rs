@@ -139,6 +139,9 @@ impl Controller {
                 root: head.root,
             }),
             note: Some(last.note().to_owned()),
+            restored_from: (self.shared.status.restored_from())
+                .filter(|_| purpose == SessionPurpose::Unlock)
+                .and_then(quorum::Timestamp::from_unix_seconds),
             binary: digests.binary,
             config: digests.config,
             created: now()?,

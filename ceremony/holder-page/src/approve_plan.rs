@@ -38,6 +38,11 @@ pub(crate) fn choose_files() -> PageStep {
 
 /// Nobody should read a whole plan, only to learn that their key cannot approve it.
 fn check_approver(plan: &AnyPlan, key: &HolderSecrets) -> Result<(), ScreenError> {
+    // Only the authority knows the approvers who are in force.
+    if plan.is_change() {
+        return Ok(());
+    }
+
     let Some(approval) = plan.approval() else {
         let text = "This plan names no approvers, so it needs no approval. Ask the operator for the right plan.";
         return Err(ScreenError::in_field("plan", text));

@@ -52,7 +52,12 @@ struct NextSetArgs {
     plan: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
-    #[arg(long = "approval", value_name = "FILE|DIR", requires = "plan")]
+    #[arg(
+        long = "approval",
+        value_name = "FILE|DIR",
+        requires = "plan",
+        conflicts_with = "copies"
+    )]
     approvals: Vec<PathBuf>,
     /// The number of copies of each new share.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]

@@ -23,7 +23,11 @@ pub(super) struct AdminHolderArgs {
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order.
-    #[arg(long = "passphrase-file", value_name = "FILE")]
+    #[arg(
+        long = "passphrase-file",
+        value_name = "FILE",
+        requires = "holder_keys"
+    )]
     passphrase_files: Vec<PathBuf>,
     /// Try a PIN even if the HSM reports that only one attempt is left.
     #[arg(long)]

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, ExitKind, Result, files};
+use base::{Error, ExitKind, Result};
 use cli_support::operator_client::{
     OperatorSocketArgs, manifest_chain, problem_error, verify_chain,
 };
@@ -14,7 +14,6 @@ use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
 use operator_protocol::operator::{
     AcceptedShare, ChangeAbortReply, ChangeDocuments, OpenChangeReply, OperatorOp,
 };
-use operator_protocol::plan::MAX_PLAN_LEN;
 use operator_protocol::transcript::{NodeSignedTranscript, SignableTranscript};
 use quorum::ManifestChain;
 use serde::Serialize;
@@ -91,7 +90,7 @@ pub(crate) struct ModeArgs {
     #[arg(long, requires = "out")]
     request: bool,
     /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
-    #[arg(long, value_name = "FILE", hide = true)]
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["instance", "root", "socket"])]
     remote: Option<PathBuf>,
     /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
     #[arg(long, value_name = "FILE", num_args = 1..)]
@@ -111,6 +110,19 @@ pub(crate) struct ModeArgs {
     /// Print the hash of the current manifest, for the plan.
     #[arg(long)]
     hash: bool,
+}
+
+impl ModeArgs {
+    /// The steps that read no plan, because the authority has it.
+    pub(super) const AFTER_OPENING: [&str; 7] = [
+        "request", "submit", "show", "commit", "papers", "abort", "hash",
+    ];
+    /// The steps in which no holder takes a turn.
+    pub(super) const WITHOUT_HOLDERS: [&str; 8] = [
+        "open", "request", "submit", "show", "commit", "papers", "abort", "hash",
+    ];
+    /// The steps that write no file.
+    pub(super) const WITHOUT_FILES: [&str; 5] = ["open", "submit", "show", "abort", "hash"];
 }
 
 pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
@@ -145,26 +157,16 @@ pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
     }
 }
 
-/// Submits the answers among the values of `--submit`, and shows who is still missing.
-fn submit<C: ChangeCeremony>(change: &C, values: &[PathBuf]) -> Result {
-    // Released scripts may name the plan after their answer, from when `--submit` took only one value.
-    let mut answers = Vec::new();
-    for file in values {
-        if !answers.is_empty() && looks_like_a_plan(file) {
-            cli_support::ignored_args::warn(&format!("PLAN ({})", file.display()), "with --submit");
-        } else {
-            answers.push(file.clone());
-        }
-    }
-
+/// Submits the answers, and shows who is still missing.
+fn submit<C: ChangeCeremony>(change: &C, answers: &[PathBuf]) -> Result {
     let submit_one = |file: &Path| -> Result<C::Progress> { change.submit(&read_text(file)?) };
     let show_progress =
         |progress: &C::Progress| -> Result { show::<C>(&require_open(change)?.request, progress) };
 
-    let [answer] = answers.as_slice() else {
+    let [answer] = answers else {
         // Even after the last missing answer, a further holder may still sign.
         return submit_several(
-            &answers,
+            answers,
             submit_one,
             |_| false,
             |replies: &[C::Progress]| replies.last().map_or(Ok(()), show_progress),
@@ -176,20 +178,6 @@ fn submit<C: ChangeCeremony>(change: &C, values: &[PathBuf]) -> Result {
         return print_json(&progress);
     }
     show_progress(&progress)
-}
-
-/// Whether a file is TOML, by its name or its content. A missing, empty or damaged answer is not, so it still fails.
-fn looks_like_a_plan(file: &Path) -> bool {
-    if file.extension().is_some_and(|ending| ending == "toml") {
-        return true;
-    }
-
-    // A pipe can be read only once.
-    file.is_file()
-        && files::read_text(file, MAX_PLAN_LEN).is_ok_and(|text| {
-            let table = text.parse::<toml::Table>();
-            table.is_ok_and(|table| !table.is_empty())
-        })
 }
 
 /// The open change, as its holders see it.
@@ -324,9 +312,7 @@ pub(super) fn print_still_open<C: ChangeCeremony>(
 
 fn open<C: ChangeCeremony>(change: &C) -> Result {
     let (op, notices) = change.build_open_op()?;
-    if !is_json() {
-        print_notices(&notices);
-    }
+    print_notices(&notices);
 
     let reply: OpenChangeReply<C::Progress> = change.socket().call(op)?;
     if is_json() {

@@ -48,14 +48,35 @@ pub fn matches_chain(plan: &CeremonyPlan, chain: &ManifestChain) -> bool {
 
 /// The instance's copy of the plan, or else the only plan in the current directory that matches.
 pub fn find(instance: &Instance, chain: &ManifestChain) -> Option<CeremonyPlan> {
-    let fitting = |file: &PathBuf| read(file).filter(|plan| matches_chain(plan, chain));
     let epoch = chain.current().unlock.epoch().number();
+    read(&stored_path(instance, epoch.into()))
+        .filter(|plan| matches_chain(plan, chain))
+        .or_else(|| find_here(chain))
+}
 
-    fitting(&stored_path(instance, epoch.into())).or_else(|| {
-        let here = toml_files_here();
-        let mut plans = here.iter().filter_map(fitting);
-        plans.next().filter(|_| plans.next().is_none())
-    })
+fn find_here(chain: &ManifestChain) -> Option<CeremonyPlan> {
+    let here = toml_files_here();
+    let mut plans = here
+        .iter()
+        .filter_map(|file| read(file))
+        .filter(|plan| matches_chain(plan, chain));
+    plans.next().filter(|_| plans.next().is_none())
+}
+
+/// Appends the current approvers to the `text` of a later plan that names none. If no plan here has them, the authority
+/// still demands their approvals.
+pub(crate) fn inherit_approvers(
+    text: &mut String,
+    instance: Option<&Instance>,
+    chain: &ManifestChain,
+) {
+    let last = match instance {
+        Some(instance) => find(instance, chain),
+        None => find_here(chain),
+    };
+    if let Some(approval) = last.and_then(|plan| plan.approval) {
+        plan::template::write_approval(text, &approval);
+    }
 }
 
 /// The files in the current directory that may be plans.

@@ -23,7 +23,11 @@ pub(crate) struct ShareDealingArgs {
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order.
-    #[arg(long = "passphrase-file", value_name = "FILE")]
+    #[arg(
+        long = "passphrase-file",
+        value_name = "FILE",
+        requires = "holder_keys"
+    )]
     pub(crate) passphrase_files: Vec<PathBuf>,
     /// The PIN file for one copy of one new share, such as alice:2=FILE; repeat for each. Copies without one have no
     /// PIN. If a holder gets shares in two holder sets, name the set: alice:domain:2=FILE.

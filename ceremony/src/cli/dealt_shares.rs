@@ -7,6 +7,7 @@ use std::path::Path;
 
 use base::error::{error_chain, failed};
 use base::{Result, files};
+use cli_support::confirmation::Question;
 use cli_support::instance_files::entries;
 use cli_support::terminal_io::{self, PromptError, print_diagnostic, print_wrapped};
 use quorum::{Epoch, ManifestChain, Name, SetId, SetKind};
@@ -14,7 +15,6 @@ use quorum::{Epoch, ManifestChain, Name, SetId, SetKind};
 use crate::change::outputs::create_directory;
 use crate::keys::paper::parse_path;
 use crate::keys::sharefile::ShareFileLabel;
-use crate::terminal::HolderTurn;
 
 /// The remedy for a drill with the machine's copy of a share.
 pub(crate) const OWN_COPY_REMEDY: &str =
@@ -29,9 +29,9 @@ pub(crate) fn print_deletion_advice() {
     );
 }
 
-/// Whether a drill may take this share file or page. If it lies beside a transcript, a person is asked whose copy it is,
-/// and a script gets a warning.
-pub(crate) fn may_drill(share: &Path, turn: HolderTurn) -> Result<bool, PromptError> {
+/// For a drill: if this share file or page lies beside a transcript, says that it may be the ceremony's copy. Returns
+/// whether it has said so.
+pub(crate) fn warn_if_ceremonys_copy(share: &Path) -> bool {
     let is_transcript = |file: &Path| {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("transcript") && name.ends_with(".json")
@@ -40,7 +40,7 @@ pub(crate) fn may_drill(share: &Path, turn: HolderTurn) -> Result<bool, PromptEr
         .canonicalize()
         .map(|real| entries(files::low_level::parent_directory(&real)));
     if !beside.is_ok_and(|all| all.iter().any(|file| is_transcript(file))) {
-        return Ok(true);
+        return false;
     }
 
     let fact = format!(
@@ -48,13 +48,13 @@ pub(crate) fn may_drill(share: &Path, turn: HolderTurn) -> Result<bool, PromptEr
          holder's. A drill tests only the copy that it reads.",
         share.display()
     );
-    if turn == HolderTurn::AtTerminal && cli_support::confirmation::is_interactive() {
-        print_diagnostic("", &fact);
-        return terminal_io::ask_yes("Is it the holder's own copy?");
-    }
-
     print_diagnostic("warning: ", &fact);
-    Ok(true)
+    true
+}
+
+/// Whether a drill may take the share that a holder has just named at the terminal.
+pub(crate) fn may_drill(share: &Path) -> Result<bool, PromptError> {
+    Ok(!warn_if_ceremonys_copy(share) || terminal_io::ask_yes(Question::DrillOwnCopy.text())?)
 }
 
 /// The sets that are in force after a commit.

@@ -42,19 +42,19 @@ const SO_PIN_REPLACED: &str = "the SO PIN was not tried, because a marker on the
     dta hsm check --instance east --so-pin-file so-pin")]
 pub struct HsmCheckArgs {
     /// The vendor's PKCS#11 library.
-    #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with = "InstanceArgs")]
+    #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with_all = ["InstanceArgs", "root"])]
     module: Option<PathBuf>,
     /// The token's label.
-    #[arg(long, value_name = "LABEL", requires = "module")]
+    #[arg(long, value_name = "LABEL", requires = "module", conflicts_with_all = ["InstanceArgs", "root"])]
     token_label: Option<String>,
     /// The token's serial number, if two tokens have that label.
-    #[arg(long, value_name = "SERIAL", requires = "module")]
+    #[arg(long, value_name = "SERIAL", requires = "module", conflicts_with_all = ["InstanceArgs", "root"])]
     token_serial: Option<String>,
     /// The user PIN, in a file of mode 0600.
-    #[arg(long, value_name = "FILE", requires = "module")]
+    #[arg(long, value_name = "FILE", requires = "module", conflicts_with_all = ["InstanceArgs", "root"])]
     pin_file: Option<PathBuf>,
     /// Take module, token and PIN file from this hsm.toml.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "InstanceArgs"], help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "InstanceArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
     config: Option<PathBuf>,
     #[command(flatten)]
     instance: InstanceArgs,

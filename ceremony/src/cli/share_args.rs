@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::{Error, ExitKind, Result};
+use cli_support::confirmation::{Question, confirm};
+use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::transcript::StepRecord;
 use quorum::{SetId, Timestamp};
 
-use super::dealt_shares::{OWN_COPY_REMEDY, may_drill};
+use super::dealt_shares::{OWN_COPY_REMEDY, warn_if_ceremonys_copy};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::{self, PaperShare};
 use crate::keys::share_pin::SharePin;
@@ -129,12 +131,11 @@ impl HolderFiles<'_> {
         HolderTurn::new(!self.passphrase_files.is_empty(), echo)
     }
 
-    /// For a drill: refuses a share that a person says is the machine's copy.
-    pub(crate) fn ensure_own_copies(&self) -> Result {
+    /// For a drill: asks about each share that may be the ceremony's copy, unless `--own-copy` `is_given`.
+    pub(crate) fn ensure_own_copies(&self, is_given: bool) -> Result {
         for share in self.shares.iter().chain(self.pages) {
-            if !may_drill(share, self.turn(EchoTarget::Nowhere))? {
-                let message = "a drill needs the holder's own copy; no share was given";
-                return Err(Error::new(ExitKind::Refused, message).remedy_is(OWN_COPY_REMEDY));
+            if !is_given && warn_if_ceremonys_copy(share) {
+                confirm(false, Question::DrillOwnCopy, OWN_COPY_REMEDY)?;
             }
         }
         Ok(())
@@ -356,6 +357,17 @@ impl<'a> HolderQueue<'a> {
             share,
         };
         Self::Decrypted(with_share.chain(without_share).map(holder).collect())
+    }
+
+    /// The owners of the keys that a script has passed. At a terminal, no key is open yet.
+    pub(crate) fn key_owners(&self) -> Vec<ClaimedKeyOwner> {
+        let Self::Decrypted(holders) = self else {
+            return Vec::new();
+        };
+        let roles = holders
+            .iter()
+            .map(|holder| ClaimedKeyOwner::roles_of(holder.key.public()));
+        roles.flatten().collect()
     }
 
     /// The next holder, or `None` when all have come.

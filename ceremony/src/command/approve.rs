@@ -42,7 +42,7 @@ pub struct ApprovePlanArgs {
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
     /// Approve the plan without the line endings and spaces that an editor or email program added.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "of")]
     tidy: bool,
     /// Where to write the approval.
     #[arg(long, value_name = "DIR", default_value = ".")]
@@ -63,7 +63,7 @@ pub struct FingerprintArgs {
 impl ApprovePlanArgs {
     fn turn(&self) -> HolderTurn {
         let echo = if is_json() {
-            EchoTarget::Nowhere
+            EchoTarget::Stderr
         } else {
             EchoTarget::Stdout
         };
@@ -79,9 +79,7 @@ pub(crate) fn run_approve(args: ApprovePlanArgs) -> Result {
     let file = PlanFile::read(&args.plan)?;
     let file = if args.tidy { file.tidied() } else { file };
     let plan = file.any_plan(is_json())?;
-    if !is_json() {
-        print_notices(file.notice().as_slice());
-    }
+    print_notices(file.notice().as_slice());
 
     let approving = ApprovalSubject::from(&plan);
     sign(&args, &approving, ("this plan", plan.hash()))

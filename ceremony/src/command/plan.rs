@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::hsm_seal::SealMechanism;
 use base::{Error, ExitKind, Result};
-use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{InstanceArgs, fingerprint, step_log};
@@ -20,6 +20,7 @@ use quorum::Name;
 use serde_json::json;
 
 use crate::cli::backup::read_backup;
+use crate::cli::current_set_plan::inherit_approvers;
 use crate::cli::documents::read_manifest_in_force;
 use crate::cli::hsm_check::{self, HsmChecker};
 use crate::cli::last_attempt_policy;
@@ -63,9 +64,13 @@ pub struct CeremonyPlanArgs {
     /// An approver's public file, from `dta holder new`. Pass at least two, or none.
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
+    /// For a reshare: name no approvers. By default the plan keeps those of the D-TA on this machine. They must approve
+    /// it in any case.
+    #[arg(long, requires = "succeeds", conflicts_with_all = ["approvers", "recovers", "follows", "admin"])]
+    no_approvers: bool,
     /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
     /// token_serial, the token need not be reachable.
-    #[arg(long, value_name = "FILE", conflicts_with = "InstanceArgs", help_heading = cli_support::BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root"], help_heading = cli_support::BY_PATH_HEADING)]
     hsm_config: Option<PathBuf>,
     #[command(flatten)]
     instance: InstanceArgs,
@@ -75,7 +80,7 @@ pub struct CeremonyPlanArgs {
         long,
         value_name = "FILE",
         requires = "admin",
-        conflicts_with = "follows"
+        conflicts_with_all = ["follows", "succeeds", "recovers"]
     )]
     so_pin_file: Option<PathBuf>,
     /// Try a PIN even if the token reports that only one attempt is left.
@@ -140,12 +145,26 @@ pub(crate) fn run_plan(args: CeremonyPlanArgs) -> Result {
         }
         None => plan::template(input),
     };
-    let text = text.map_err(|error| {
+    let mut text = text.map_err(|error| {
         let remedy = error.remedy();
         Error::new(ExitKind::Usage, error).with_remedy(remedy)
     })?;
 
-    match predecessor(&args)? {
+    let before = predecessor(&args)?;
+    if let Some(PlanPredecessor::Manifest(hash)) = before
+        && approvers.is_empty()
+        && !args.no_approvers
+    {
+        // A plan may also be written far from its D-TA.
+        let socket = OperatorSocketArgs::from_instance(args.instance.clone());
+        if let Ok(chain) = manifest_chain(&socket)
+            && chain.current().hash() == hash
+        {
+            inherit_approvers(&mut text, socket.instance()?.as_ref(), &chain);
+        }
+    }
+
+    match before {
         Some(before) => print!("{}", before.add_to_template(&text)),
         None => print!("{text}"),
     }
@@ -187,9 +206,7 @@ fn predecessor(args: &CeremonyPlanArgs) -> Result<Option<PlanPredecessor>> {
 pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
     let file = PlanFile::read(&args.plan)?;
     let any = file.any_plan(is_json())?;
-    if !is_json() {
-        print_notices(file.notice().as_slice());
-    }
+    print_notices(file.notice().as_slice());
 
     let plan = match any {
         AnyPlan::Ceremony(plan) => *plan,
@@ -246,7 +263,10 @@ fn plugin_notices(plan: &CeremonyPlan) -> Result<Vec<String>> {
 
 fn report_hsm_plan(args: &CheckPlanArgs, plan: &HsmChangePlan) -> Result {
     if args.socket.is_given() {
-        cli_support::ignored_args::warn("--instance, --root or --socket", "for a change of HSMs");
+        return Err(cli_support::ignored_args::error(
+            "--instance, --root or --socket",
+            "for a change of HSMs",
+        ));
     }
 
     if is_json() {

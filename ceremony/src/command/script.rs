@@ -96,10 +96,10 @@ impl CeremonyScriptArgs {
             AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(default_kind(&plan)) {
                 ScriptKind::Run => {
                     if self.manifest.is_some() {
-                        cli_support::ignored_args::warn(
+                        return Err(cli_support::ignored_args::error(
                             "--manifest",
                             "for an initial key ceremony",
-                        );
+                        ));
                     }
                     Ok(CeremonyScript::for_init(&plan)?)
                 }

@@ -32,6 +32,19 @@ use crate::unlock::holder_answer::HolderWithShare;
 use crate::unlock::submit_answers::submit_several;
 use crate::unlock::{HolderCheckpointStore, fetch_request};
 
+/// The flags that only a run in which holders give their shares can use.
+const FOR_GIVING_SHARES: [&str; 9] = [
+    "backup",
+    "minutes",
+    "shares",
+    "pages",
+    "pin_files",
+    "holder_keys",
+    "passphrase_files",
+    "own_copy",
+    "out",
+];
+
 /// Prove that the holders can still decrypt a backup, without going live.
 ///
 /// To test the unlock shares, M holders submit their shares to a session of the running authority, sealed or unlocked.
@@ -87,26 +100,30 @@ pub struct DrillArgs {
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(crate) passphrase_files: Vec<PathBuf>,
+    /// Confirm that a share beside a ceremony's transcript is the holder's own copy, which is the one that a drill must
+    /// test.
+    #[arg(long, requires = "given")]
+    own_copy: bool,
     /// Test the shares of the recovery quorum, offline on this machine.
-    #[arg(long, requires = "backup")]
+    #[arg(long, requires = "backup", conflicts_with_all = ["mode", "minutes", "instance", "root", "socket"], group = "writes")]
     domain: bool,
     /// Record the report from a --domain drill in the authority's audit log.
-    #[arg(long, value_name = "FILE", group = "mode")]
+    #[arg(long, value_name = "FILE", group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     record: Option<PathBuf>,
     /// Write the open drill's request to this new file, for remote holders.
-    #[arg(long, value_name = "FILE", group = "mode")]
+    #[arg(long, value_name = "FILE", group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     request: Option<PathBuf>,
     /// Answer the request in this file; no authority is needed.
-    #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
+    #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"], conflicts_with_all = ["backup", "minutes", "instance", "root", "socket"], group = "writes")]
     remote: Option<PathBuf>,
     /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
-    #[arg(long, value_name = "FILE", group = "mode", num_args = 1..)]
+    #[arg(long, value_name = "FILE", group = "mode", num_args = 1.., conflicts_with_all = FOR_GIVING_SHARES)]
     submit: Vec<PathBuf>,
     /// Close the open drill and wipe its shares.
-    #[arg(long, group = "mode")]
+    #[arg(long, group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     close: bool,
     /// Write the report (--domain) to this new file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "writes")]
     pub(crate) out: Option<PathBuf>,
     /// How long the drill stays open, 1 to 1440 minutes
     /// [default: session_minutes of authority.toml].
@@ -117,7 +134,7 @@ pub struct DrillArgs {
 }
 
 pub(crate) fn run(args: DrillArgs) -> Result {
-    args.holder_files().ensure_own_copies()?;
+    args.holder_files().ensure_own_copies(args.own_copy)?;
 
     if args.domain {
         return super::domain::run(&args);

@@ -84,10 +84,7 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
     }
 
     // Only people can tell that the clock is ahead, and the authority refuses a report from the future.
-    if !is_json() {
-        println!("time      {now}");
-        println!("{}", drill::CHECK_THE_CLOCK);
-    }
+    cli_support::terminal_io::print_line(&format!("time      {now}\n{}", drill::CHECK_THE_CLOCK));
 
     let mut keyboard = SharedKeyboard::default();
     while let Some(PresentHolder { key, share, .. }) = queue.next_holder(&mut keyboard)? {

@@ -78,7 +78,7 @@ pub struct HolderInspectArgs {
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     pin_file: Option<PathBuf>,
     /// Use this manifest.json, or chain of manifests, to show what the share's holder set is for.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "holder_key")]
     manifest: Option<PathBuf>,
 }
 

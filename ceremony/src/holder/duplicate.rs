@@ -68,7 +68,7 @@ pub(crate) fn run_duplicate(args: DuplicateShareArgs) -> Result {
             ("--without-key", args.without_key),
             ("--paper-readback", args.paper_readback.is_some()),
         ];
-        cli_support::ignored_args::warn_if_given(&for_paper, "without --onto paper");
+        cli_support::ignored_args::ensure_absent(&for_paper, "without --onto paper")?;
     }
 
     if args.passphrase_file.is_none() {
@@ -112,6 +112,9 @@ pub(crate) fn run_duplicate(args: DuplicateShareArgs) -> Result {
     };
     paths.extend(spare.clone());
 
+    if spare.is_some() {
+        print_wrapped("note: ", SPARE_KEY);
+    }
     if is_json() {
         return print_json(&json!({ "copy": args.copy, "pin": pin.is_some(), "files": paths }));
     }
@@ -124,9 +127,6 @@ pub(crate) fn run_duplicate(args: DuplicateShareArgs) -> Result {
         args.copy,
         share.share().index()
     );
-    if spare.is_some() {
-        print_wrapped("note: ", SPARE_KEY);
-    }
     Ok(())
 }
 
@@ -162,7 +162,7 @@ fn new_pin(args: &DuplicateShareArgs, holder: &HolderSecrets) -> Result<Option<S
         }
     };
 
-    if pin.as_ref().is_some_and(SharePin::is_digits) && !is_json() {
+    if pin.as_ref().is_some_and(SharePin::is_digits) {
         print_wrapped(
             "note: ",
             "a numeric PIN only prevents accidental use; it protects nothing if both this copy and your key file are stolen.",

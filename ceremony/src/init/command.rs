@@ -60,7 +60,7 @@ pub(crate) fn run(args: InitCeremonyArgs) -> Result {
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut prompter = build_prompter(&args, &plan)?;
     // `dta init` has just shown the notices with the plan, and each holder reads them again before signing.
-    if !is_json() && !step_log::is_active() {
+    if !step_log::is_active() {
         print_notices(&plan.notices());
     }
 
@@ -110,7 +110,10 @@ pub(crate) fn run(args: InitCeremonyArgs) -> Result {
 fn read_so_pin(args: &InitCeremonyArgs, plan: &CeremonyPlan) -> Result<Option<HsmPin>> {
     if plan.admin.is_none() {
         if args.so_pin_file.is_some() {
-            cli_support::ignored_args::warn("--so-pin-file", "for a plan without an admin set");
+            return Err(cli_support::ignored_args::error(
+                "--so-pin-file",
+                "for a plan without an admin set",
+            ));
         }
         return Ok(None);
     }

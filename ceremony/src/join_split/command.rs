@@ -72,14 +72,13 @@ pub struct JoinSplitArgs {
     #[arg(
         long = "passphrase-file",
         value_name = "FILE",
-        requires = "holder_keys"
-    )]
+        requires = "holder_keys", conflicts_with_all = ["request", "submit", "show", "abort"])]
     passphrase_files: Vec<PathBuf>,
     /// Write a public request for remote holders.
     #[arg(long, requires = "out")]
     request: bool,
     /// With --request: the new file for the request.
-    #[arg(long, value_name = "FILE", requires = "request")]
+    #[arg(long, value_name = "FILE", requires = "request", conflicts_with_all = ["parties", "heard", "words", "minutes", "holder_keys", "passphrase_files", "submit", "show", "abort"])]
     out: Option<PathBuf>,
     /// Submit one or more answer files from remote holders (`-`: standard input).
     #[arg(long, value_name = "FILE")]
@@ -301,10 +300,6 @@ impl JoinSplitArgs {
     }
 
     fn submit_files(&self, files: &[PathBuf]) -> Result {
-        cli_support::ignored_args::warn_if_given(
-            &[("--out", self.out.is_some())],
-            "with several answers",
-        );
         submit_several(
             files,
             |file| self.submit_file(file),

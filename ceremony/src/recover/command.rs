@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use base::error::{refused, usage};
 use base::{Error, Result, files};
+use cli_support::confirmation::{Question, confirm};
 use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::print_diagnostic;
 use cli_support::terminal_io::print_wrapped;
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::holder::HolderName;
@@ -100,8 +102,8 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     // Find a missing age plugin now, and not after the recovery holders have given their shares.
     plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
     let mut prompter = build_prompter(&args, &plan)?;
+    print_notices(&plan.notices());
     if !is_json() {
-        print_notices(&plan.notices());
         print_changes(&plan, backup.chain().current());
     }
 
@@ -114,11 +116,14 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
         && super::ensure_token_not_in_use(&hsm, backup.chain(), &plan.token.serial)
             .unwrap_or(false);
     if follows_a_recovery {
-        cli_support::confirmation::confirm_or_warn(
-            args.yes || !args.deal.passphrase_files.is_empty(),
+        print_diagnostic(
+            "warning: ",
             "An earlier recovery of this D-TA has used this token. This recovery takes over the HSM from the \
              previously recovered machine.",
-            "Are this D-TA's other machines permanently shut down?",
+        );
+        confirm(
+            args.yes,
+            Question::TakeOverHsm,
             "name another token in the plan, or restore that machine's own backup without --new-hsm",
         )?;
     }

@@ -57,7 +57,8 @@ pub struct RehearseArgs {
         long = "for",
         value_name = "CEREMONY",
         value_enum,
-        requires = "manifest"
+        requires = "manifest",
+        conflicts_with = "onto"
     )]
     ceremony: Option<SuccessorCeremony>,
     /// A holder's own key file, which is tried at the start; repeat for each. With --passphrase-file, an initial key
@@ -105,8 +106,8 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     let interrupt = InterruptFlag::listen().map_err(failed)?;
     if !is_json() {
         println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
-        print_notices(&plan.notices());
     }
+    print_notices(&plan.notices());
 
     let may_ask = !is_json() && args.passphrase_files.is_empty() && terminal_io::can_ask();
     let directory = LockedTempDir::create(&place, REHEARSAL_PREFIX).map_err(failed)?;

@@ -7,6 +7,7 @@ use base::error::{failed, refused};
 use base::files::{self, FileVisibility};
 use base::{Error, Result};
 use cli_support::operator_client::manifest_chain;
+use holder::key_fingerprint::ClaimedKeyOwner;
 use holder::plan_approval::ApprovalSubject;
 use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
 use operator_protocol::plan::{self, CeremonyPlan, PlannedHsmToken};
@@ -216,6 +217,12 @@ impl ExistingDtaRehearsal<'_> {
         self.print_introduction(old);
         if !self.practise {
             args.extend(holder_args(dta, &plan, old)?);
+            if old == SetKind::Unlock {
+                for approver in plan.approval.iter().flat_map(|it| &it.approvers) {
+                    let words = ClaimedKeyOwner::from(approver).fingerprint();
+                    args.push(format!("--fingerprint={}={words}", approver.name));
+                }
+            }
         }
         Ok(args)
     }

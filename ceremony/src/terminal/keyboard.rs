@@ -200,7 +200,7 @@ impl SharedKeyboard {
         // A drill tests only the copy that it reads, so the holder chooses that copy.
         let mut found = share_beside_key(key, set).filter(|_| !self.is_drill);
         while let Some(answer) = ask_share_file(found.take())? {
-            if self.is_drill && !may_drill(answer.as_ref(), HolderTurn::AtTerminal)? {
+            if self.is_drill && !may_drill(answer.as_ref())? {
                 terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
             } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
                 return Ok(Some(share));

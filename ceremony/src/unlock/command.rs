@@ -11,7 +11,7 @@ use cli_support::operator_client::{
 };
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use operator_protocol::operator::{AuthorityState, OperatorOp, ShareSubmitReply};
+use operator_protocol::operator::{AuthorityState, OperatorOp, ShareSubmitReply, StatusReport};
 use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope};
 use quorum::Name;
 use serde_json::{Value, json};
@@ -36,7 +36,9 @@ use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, sc
 #[command(
     after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
     arg = cli_support::name_argument(cli_support::DTA_NAME_HELP),
-    mut_arg("share", |share| share.required_unless_present(Resettable::Reset))
+    mut_arg("share", |share| share.required_unless_present(Resettable::Reset)),
+    group = clap::ArgGroup::new("named_share").args(["share", "paper"]),
+    mut_arg("pin_file", |flag| flag.requires("named_share"))
 )]
 pub struct UnlockArgs {
     #[command(flatten)]
@@ -51,10 +53,10 @@ pub struct UnlockArgs {
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// Answer the request in this file (`-`: standard input), which `dta session request` wrote.
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "InstanceArgs", "wait", "no_wait"])]
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "InstanceArgs", "root", "wait", "no_wait", "yes"])]
     remote: Option<PathBuf>,
     /// Write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ["socket", "InstanceArgs", "root", "wait", "no_wait", "yes"])]
     out: Option<PathBuf>,
     /// Do not ask for confirmation before a restored machine claims the HSM.
     #[arg(long)]
@@ -93,17 +95,13 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
         .map(fetch_request::read_request)
         .transpose()?;
 
-    // A later step says what is wrong with an authority that does not answer.
+    // Mistakes in the holder's files come before an authority that does not answer. `submit_share` then tries again.
+    let mut is_checked = false;
     if remote.is_none()
         && let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {})
     {
-        restore_warning::print_restore_notice(&status);
-        if !args.confirmed {
-            restore_warning::confirm_hsm_takeover(
-                &status,
-                args.yes || args.passphrase_file.is_some(),
-            )?;
-        }
+        args.check_restore(&status)?;
+        is_checked = true;
     }
 
     match (&args.holder_key, args.source.is_named(), &remote) {
@@ -113,7 +111,7 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
         (Some(key_file), true, None) => {
             let responder =
                 args.share_responder(key_file, SessionRequestSource::Socket(&args.socket));
-            args.submit_share(&responder, responder.open(&args.source)?)
+            args.submit_share(&responder, responder.open(&args.source)?, is_checked)
         }
         (.., Some(_)) => Err(Error::new(
             ExitKind::Usage,
@@ -124,6 +122,7 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
             args.submit_share(
                 &args.share_responder(&key_file, SessionRequestSource::Socket(&args.socket)),
                 supplied,
+                is_checked,
             )
         }
     }
@@ -148,7 +147,24 @@ impl UnlockArgs {
         }
     }
 
-    fn submit_share(&self, responder: &ShareResponder<'_>, supplied: SuppliedShare) -> Result {
+    fn check_restore(&self, status: &StatusReport) -> Result {
+        restore_warning::print_restore_notice(status);
+        if self.confirmed {
+            return Ok(());
+        }
+        restore_warning::confirm_hsm_takeover(status, self.yes)
+    }
+
+    fn submit_share(
+        &self,
+        responder: &ShareResponder<'_>,
+        supplied: SuppliedShare,
+        is_restore_checked: bool,
+    ) -> Result {
+        if !is_restore_checked {
+            self.check_restore(&self.socket.call(OperatorOp::Status {})?)?;
+        }
+
         let (request, envelope, asked) = responder.answer(&supplied.key, &supplied.share)?;
         // Wipe the key and the share before the wait for other holders.
         drop(supplied);

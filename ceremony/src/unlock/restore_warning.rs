@@ -2,7 +2,7 @@
 //! a practice.
 
 use base::Result;
-use cli_support::confirmation::confirm_or_warn;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::Timestamp;
@@ -14,17 +14,14 @@ const DECLINED_REMEDY: &str = "the HSM is unchanged, and the restore has verifie
     run, stop this machine and wipe it (docs/reference/operations/troubleshooting.md). Otherwise switch the other machine off, and run \
     the same command again";
 
-/// Asks before the first session of a restored D-TA. A script, for which consent `is_given`, gets a warning.
+/// Asks before the first session of a restored D-TA.
 pub fn confirm_hsm_takeover(status: &StatusReport, is_given: bool) -> Result {
     if status.restored_from.is_none() || status.state != AuthorityState::Sealed {
         return Ok(());
     }
-    confirm_or_warn(
-        is_given,
-        TAKEOVER_NOTICE,
-        "Are this D-TA's other machines permanently shut down?",
-        DECLINED_REMEDY,
-    )
+
+    print_diagnostic("warning: ", TAKEOVER_NOTICE);
+    confirm(is_given, Question::TakeOverHsm, DECLINED_REMEDY)
 }
 
 /// Tells of the restore, and then asks.

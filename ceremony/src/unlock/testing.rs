@@ -101,6 +101,7 @@ impl SessionFixture {
                 root: base::Hex([5; 32]),
             }),
             note: None,
+            restored_from: None,
             binary: [1; 32],
             config: [2; 32],
             created: wall_time(0),

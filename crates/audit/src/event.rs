@@ -441,6 +441,9 @@ pub enum AuditEvent {
         set: ShareSetInfo,
         #[serde(flatten)]
         operator: OperatorIdentity,
+        /// Whether every holder signed the plan in place of the approvers.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        approvers_overridden: bool,
         /// The proposed approvers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         powers: Option<Box<LoggedPowers>>,
@@ -524,6 +527,9 @@ pub enum AuditEvent {
         manifest: Hash,
         #[serde(flatten)]
         operator: OperatorIdentity,
+        /// Whether every holder signed the plan in place of the approvers.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        approvers_overridden: bool,
     },
     /// A holder signed the proposed manifest.
     HsmChangeSigned {

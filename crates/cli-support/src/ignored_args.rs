@@ -1,20 +1,21 @@
-//! The warning about an argument that a command accepts and does not use. Refusing it would break released scripts.
+//! An argument that would have no effect is a usage error, because its user expects one.
 //!
-//! The program's `ignored_arguments.rs` finds those that the command line alone shows. A command calls [`warn`] itself
-//! only if that depends on a value or on a file's content.
+//! clap refuses those that the command line alone shows. Use `conflicts_with` there, and not only `requires`: clap waives
+//! a requirement whenever the required flag conflicts with one that is present. A command calls this module only if the
+//! effect depends on a value, a file's content or the D-TA's state.
 
-use crate::terminal_io::print_diagnostic;
+use base::error::usage;
+use base::{Error, Result};
 
-/// Warns on standard error that `argument` has no effect. `mode` ends the sentence, as in "with --show".
-pub fn warn(argument: &str, mode: &str) {
-    print_diagnostic("warning: ", &format!("{argument} is ignored {mode}"));
+/// The error for an `argument` that has no effect. `mode` ends the sentence, as in "with --show".
+pub fn error(argument: &str, mode: &str) -> Error {
+    usage(format!("{argument} has no effect {mode}")).remedy_is("leave it out")
 }
 
-/// Warns of each argument that is paired with `true`, which means that the command line has it.
-pub fn warn_if_given(arguments: &[(&str, bool)], mode: &str) {
-    for (argument, is_given) in arguments {
-        if *is_given {
-            warn(argument, mode);
-        }
+/// Refuses the first argument that is paired with `true`, which means that the command line has it.
+pub fn ensure_absent(arguments: &[(&str, bool)], mode: &str) -> Result {
+    match arguments.iter().find(|(_, is_given)| *is_given) {
+        Some((argument, _)) => Err(error(argument, mode)),
+        None => Ok(()),
     }
 }

@@ -11,7 +11,7 @@
 //! | [`terminal_io`] | prints text, and asks questions |
 //! | [`step_log`] | takes a guided command's steps off the screen, into a file |
 //! | [`confirmation`] | asks before a command does something grave |
-//! | [`ignored_args`] | warns of an argument that has no effect |
+//! | [`ignored_args`] | refuses an argument that has no effect |
 //! | [`fingerprint`] | shows a hash as a fingerprint, to be read out |
 #![forbid(unsafe_code)]
 

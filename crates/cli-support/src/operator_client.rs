@@ -87,6 +87,13 @@ impl OperatorSocketArgs {
         }
     }
 
+    pub fn from_instance(instance: InstanceArgs) -> Self {
+        Self {
+            instance,
+            socket: None,
+        }
+    }
+
     /// Whether the command line names an instance or a socket.
     pub fn is_given(&self) -> bool {
         self.instance.is_given() || self.socket.is_some()

@@ -53,16 +53,22 @@ impl<'a> From<&'a AnyPlan> for ApprovalSubject<'a> {
 }
 
 impl Signable for ApprovalSubject<'_> {
-    fn lines(&self, _: &HolderPublicKeys) -> Vec<ReviewLine> {
+    fn lines(&self, signer: &HolderPublicKeys) -> Vec<ReviewLine> {
         let notes = |notices: Vec<String>| notices.into_iter().map(ReviewLine::note).collect();
         match self {
             Self::Plan(plan) => [
                 review_lines::notices(plan),
                 detail_lines(plan),
                 summary(plan),
+                unlisted_note(*plan, signer),
             ]
             .concat(),
-            Self::Hsms(plan) => [notes(plan.notices()), hsm_summary(plan)].concat(),
+            Self::Hsms(plan) => [
+                notes(plan.notices()),
+                hsm_summary(plan),
+                unlisted_note(*plan, signer),
+            ]
+            .concat(),
             Self::KeyRequest(request, document) => {
                 let hash = ReviewLine::hash("sha256", document.hash().as_bytes());
                 request
@@ -94,6 +100,22 @@ impl HolderAgreement<'_, ApprovalSubject<'_>> {
             }
         }
     }
+}
+
+/// Tells somebody whom the plan of a change does not list what their signature does.
+fn unlisted_note(plan: &impl Approvable, signer: &HolderPublicKeys) -> Vec<ReviewLine> {
+    let listed = plan
+        .approval()
+        .and_then(|it| it.approver_with(signer.sign_key));
+    if listed.is_some() || !plan.is_change() {
+        return Vec::new();
+    }
+
+    vec![ReviewLine::note(
+        "This plan does not list your key as an approver's. If you are an approver now, a reshare with it dismisses \
+         you. If you are a holder, you agree to go ahead WITHOUT THE APPROVERS: sign only if you know that they are \
+         unable to.",
+    )]
 }
 
 /// The people of a plan with their fingerprints, its token and its hash.

@@ -5,6 +5,9 @@
 //!
 //! [`VerifiedApprovals::check`] decides whether a plan may be carried out. An approval counts only if it is for this exact plan
 //! and the plan names its signer. Each approver counts once.
+//!
+//! A change also needs the approvers who are in force, whom its plan may dismiss. So anybody can sign such a plan, and the
+//! authority decides whose signature counts.
 
 use std::fmt;
 
@@ -155,6 +158,8 @@ fn listed(given: &[Name], bad: &[RejectedApproval]) -> String {
 #[derive(Clone, Debug)]
 pub struct VerifiedApprovals {
     approvals: Vec<SignedApproval>,
+    /// For a change: the valid signatures of people whom its plan does not list.
+    unlisted: Vec<SignedApproval>,
     rejected: Vec<RejectedApproval>,
 }
 
@@ -186,6 +191,10 @@ impl Approvable for ApprovableDocument<'_> {
     fn approval(&self) -> Option<&ApprovalPlan> {
         self.plan.approval()
     }
+
+    fn is_change(&self) -> bool {
+        false
+    }
 }
 
 impl PlanApproval {
@@ -198,28 +207,26 @@ impl SignedApproval {
     /// Approves `plan` as the holder of `key`.
     ///
     /// # Errors
-    /// [`SignApprovalError`] when the plan does not list this key as an approver's.
+    /// [`SignApprovalError`] when the plan is no change, and does not list this key as an approver's.
     pub fn sign(
         plan: &impl Approvable,
         name: &HolderName,
         key: &HolderSigningKey,
         now: Timestamp,
     ) -> Result<Self, SignApprovalError> {
-        let approvers = &plan
-            .approval()
-            .ok_or(SignApprovalError::NoApprovers)?
-            .approvers;
         let sign_key = key.public();
-        let approver = approvers
-            .iter()
-            .find(|approver| approver.sign_key == sign_key)
-            .ok_or_else(|| SignApprovalError::NotAnApprover(name.clone()))?;
+        let name = match plan.approval().map(|it| it.approver_with(sign_key)) {
+            Some(Some(approver)) => &approver.name,
+            _ if plan.is_change() => name,
+            Some(None) => return Err(SignApprovalError::NotAnApprover(name.clone())),
+            None => return Err(SignApprovalError::NoApprovers),
+        };
 
         let approval = PlanApproval {
             v: FormatVersion1,
             plan: plan.hash().0,
             authority: plan.authority().clone(),
-            name: approver.name.to_name(),
+            name: name.to_name(),
             sign_key,
             time: now,
         };
@@ -276,22 +283,19 @@ impl SignedApproval {
             });
         }
 
+        let signed = self.approval.signed_bytes();
+        if sign_key
+            .verify(APPROVAL_PURPOSE, &signed, &self.signature)
+            .is_err()
+        {
+            return Some(ApprovalError::Signature(name.clone()));
+        }
+
         // The approval brings its own key, so its signature counts only if the plan lists that key.
         let named = |approver: &Approver| {
             approver.name.to_name() == *name && approver.sign_key == *sign_key
         };
-        if !approvers.iter().any(named) {
-            return Some(ApprovalError::UnknownApprover(name.clone()));
-        }
-
-        sign_key
-            .verify(
-                APPROVAL_PURPOSE,
-                &self.approval.signed_bytes(),
-                &self.signature,
-            )
-            .err()
-            .map(|_| ApprovalError::Signature(name.clone()))
+        (!approvers.iter().any(named)).then(|| ApprovalError::UnknownApprover(name.clone()))
     }
 }
 
@@ -301,6 +305,7 @@ impl VerifiedApprovals {
     pub fn none() -> Self {
         Self {
             approvals: Vec::new(),
+            unlisted: Vec::new(),
             rejected: Vec::new(),
         }
     }
@@ -316,10 +321,7 @@ impl VerifiedApprovals {
         let (needed, approvers) = plan.approval().map_or((0, &[][..]), |approval| {
             (approval.m, &approval.approvers[..])
         });
-        let mut approved = Self {
-            approvals: Vec::new(),
-            rejected: Vec::new(),
-        };
+        let mut approved = Self::none();
 
         for (source, signed) in approvals {
             let name = &signed.approval.name;
@@ -334,6 +336,9 @@ impl VerifiedApprovals {
                 .or_else(|| twice.then(|| ApprovalError::Duplicate(name.clone())));
 
             match error {
+                Some(ApprovalError::UnknownApprover(_)) if plan.is_change() => {
+                    approved.unlisted.push(signed)
+                }
                 Some(error) => approved.rejected.push(RejectedApproval { source, error }),
                 None => approved.approvals.push(signed),
             }
@@ -343,6 +348,11 @@ impl VerifiedApprovals {
             return Ok(approved);
         }
 
+        let unlisted = approved.unlisted.iter().map(|signed| RejectedApproval {
+            source: signed.file_name(),
+            error: ApprovalError::UnknownApprover(signed.approval.name.clone()),
+        });
+        approved.rejected.extend(unlisted);
         Err(TooFewApprovals {
             needed,
             given: approved.names(),
@@ -354,6 +364,12 @@ impl VerifiedApprovals {
     #[must_use]
     pub fn approvals(&self) -> &[SignedApproval] {
         &self.approvals
+    }
+
+    /// Every valid signature on the plan, also of people whom it does not list.
+    #[must_use]
+    pub fn all_signatures(&self) -> Vec<SignedApproval> {
+        [self.approvals.as_slice(), &self.unlisted].concat()
     }
 
     /// The names of the people who approved `plan`, for display.

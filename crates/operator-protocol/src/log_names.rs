@@ -3,7 +3,8 @@
 use audit::{LogOrigin, LoggedHolder, LoggedPerson, LoggedPowers, LoggedQuorum, VerifierKey};
 use base::Hex;
 use quorum::{
-    AuthorityId, Holder, HolderSet, Manifest, ManifestChain, NodeKey, NodeKeyAlgorithm, SetKind,
+    AuthorityId, Holder, HolderKey, HolderSet, Manifest, ManifestChain, NodeKey, NodeKeyAlgorithm,
+    SetKind,
 };
 use sha2::{Digest, Sha256};
 use state::backup::StateBackup;
@@ -84,13 +85,18 @@ pub fn logged_approvers(plan: &CeremonyPlan) -> LoggedQuorum {
 
     let people = approval.approvers.iter().map(|approver| LoggedPerson {
         name: approver.name.to_string(),
-        keys: Some(Hex(Sha256::digest(approver.sign_key.as_bytes()).into())),
+        keys: Some(logged_approver_key(&approver.sign_key)),
     });
     LoggedQuorum {
         m: approval.m,
         people: people.collect(),
         ..LoggedQuorum::default()
     }
+}
+
+/// An approver's key as the audit log names it.
+pub fn logged_approver_key(key: &HolderKey) -> base::Hash {
+    base::sha256(key.as_bytes())
 }
 
 /// The key of `node`, which signs the log from now on, and the keys of the other current nodes. Removed nodes are left

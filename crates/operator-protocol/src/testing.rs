@@ -232,6 +232,7 @@ pub fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> SessionParams<
             root: Hex([5; 32]),
         }),
         note: None,
+        restored_from: None,
         binary: [0; 32],
         config: [0; 32],
         created: time(0),

@@ -1,7 +1,8 @@
 //! A party gains a machine only with the consent of its own holders.
 //!
 //! Every machine of a party gets the party's threshold share, and anybody can set up a D-TA whose only holder they are.
-//! Holders sign only at a dealer. So a party that changes must deal, with a machine that it already has.
+//! Holders sign only at a dealer. So a party that changes must deal, with a machine that it already has. A new
+//! party cannot deal, so it has one machine, and adds others in a later split.
 
 use wire::api::AuthorityIdHex;
 
@@ -49,13 +50,18 @@ impl SplitOrder {
         };
 
         for member in &self.members {
-            // A party of one machine, or of new machines only, has none to ask. The dealers' holders see that on their
-            // screens.
+            // A party of one machine has no other to ask. The dealers' holders see that on their screens.
             if !self.is_one_of_several(member.authority)
-                || self.is_new_party(member.number, before)
                 || before.is_some_and(|before| self.was_one_party(member.number, before))
             {
                 continue;
+            }
+            if self.is_new_party(member.number, before) {
+                return Err(SplitRefusal::for_member(
+                    "new-party",
+                    member.authority,
+                    "its party is new and has several machines, but the party's own holders cannot be asked yet",
+                ));
             }
 
             // The holders of a new machine, or of one with a new node key, cannot speak for a machine that is known.

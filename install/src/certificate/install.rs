@@ -52,7 +52,7 @@ pub struct CertificateInstallArgs {
     #[arg(long, value_name = "FILE", value_parser = existing_file, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     /// Generate a certificate for the proxy or the portal, from a new private CA.
-    #[arg(long, conflicts_with_all = ["tls_cert", "ca_file"])]
+    #[arg(long, conflicts_with_all = ["tls_cert", "tls_key", "ca_file"])]
     self_signed: bool,
     /// The private CA that callers trust. It is kept, so that `dta doctor` and later renewals check against it.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]

@@ -7,7 +7,7 @@ use base::error::conflict;
 use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
 use cli_support::Instance;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::fingerprint::print_hash;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
@@ -169,14 +169,9 @@ fn register(
     print_request(request, &name, accepted.as_ref(), in_force.as_ref())?;
     warn_of_other_keys(&others, &name);
 
-    // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
-    let may_be_repeated = others.is_empty() && !changes_policy && accepted.is_none();
-    if may_be_repeated && !args.yes && !terminal_io::can_ask() {
-        return show();
-    }
     confirm(
         args.yes,
-        "Has the requester confirmed this fingerprint, and do you accept?",
+        Question::AcceptCustomer,
         "run the same command to try again; if the fingerprints differ, ask for the request again",
     )?;
 

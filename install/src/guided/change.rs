@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, settings};
@@ -76,7 +76,7 @@ pub struct LoginChangeArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) recovery_key: Option<PathBuf>,
     /// On an additional machine: import the new keys from this copy of the first machine's directory.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "remove", "threshold", "recovery_key"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "remove", "threshold", "recovery_key", "stolen", "no_wait"])]
     from: Option<PathBuf>,
     #[command(flatten)]
     which: LoginSelector,
@@ -145,8 +145,8 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
         }
 
         let question = match moved.is_empty() && new.is_empty() {
-            true => "Make this change?",
-            false => "Has each operator confirmed their fingerprint, and do you want this change?",
+            true => Question::ChangeGroup,
+            false => Question::TrustChangedDtas,
         };
         confirm(
             args.yes,
@@ -426,7 +426,7 @@ impl<'a> MembershipChange<'a> {
     pub(super) fn confirm_finish(is_given: bool) -> Result {
         confirm(
             is_given,
-            "Finish the last split, so that every D-TA permanently wipes its old keys?",
+            Question::FinishSplit,
             "nothing was wiped; run the same command again once all your servers have the new customer.toml",
         )
     }
@@ -435,7 +435,7 @@ impl<'a> MembershipChange<'a> {
     /// wipe them.
     pub(super) fn finish(&self) -> Result {
         self.ensure_off_site_backup()?;
-        self.split_command("request split --finish")?
+        self.split_command("request split --finish --yes")?
             .non_interactive()
             .run()
     }

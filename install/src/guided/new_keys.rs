@@ -10,7 +10,7 @@ use base::files::{self, FileVisibility, low_level};
 use base::plural::{pluralise, pluralise_with};
 use base::text::ZeroizingText;
 use base::{Hash, Result};
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::create_error;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -204,7 +204,7 @@ fn revoke_after_the_change(
     cleanup.iter().try_for_each(BreakInCleanup::preview)?;
     confirm(
         args.yes,
-        "Revoke these devices?",
+        Question::RevokeSuspectDevices,
         "nothing more was revoked",
     )?;
 
@@ -255,7 +255,7 @@ fn switch_keys(
     cleanup.iter().try_for_each(BreakInCleanup::preview)?;
     confirm(
         args.yes,
-        "Has each operator confirmed their fingerprint, and do you replace all keys?",
+        Question::ReplaceKeys,
         "nothing was changed; if the fingerprints differ, ask that operator to resend the answer file",
     )?;
 
@@ -956,11 +956,7 @@ pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> R
     })?;
 
     let keys = read_key_set(instance, first)?;
-    confirm(
-        is_agreed,
-        "Replace all keys of the login service on this machine?",
-        "nothing was changed",
-    )?;
+    confirm(is_agreed, Question::CopyNewKeys, "nothing was changed")?;
 
     if previous.new_pin {
         recovery_key::copy_from_peer(instance, first)?;

@@ -12,7 +12,7 @@ use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
 use cli_support::Instance;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
@@ -111,14 +111,14 @@ impl CeremonyPlanner<'_> {
 
         let (question, again, for_others) = match self.recovery {
             None => (
-                "Initialise the D-TA with this plan?",
+                Question::Initialise,
                 format!("`dta init {}`", self.instance.name),
                 format!(
                     "To split the HSM's SO PIN among holders (an admin set), answer no, and regenerate {shown} with `dta ceremony plan`."
                 ),
             ),
             Some(_) => (
-                "Recover the D-TA with this plan?",
+                Question::Recover,
                 "the same command".to_owned(),
                 format!(
                     "All holders must be present. To choose other holders, answer no, remove {shown}, and pass --holder-pub for each."

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility};
 use base::{ExitKind, Result};
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
@@ -95,13 +95,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     let request = answers::load_request(&instance)?;
     let answers = answers::read(&instance, &args.answers)?;
 
-    if answers.len() == 1 && !args.single_dta {
-        return Err(
-            usage("with only one D-TA, its operators could impersonate every user").remedy_is(
-                "pass the answer files from two or more D-TAs, or accept the risk with --single-dta",
-            ),
-        );
-    }
+    setup::ensure_several_dtas(answers.len(), args.single_dta)?;
     if (args.threshold).is_some_and(|threshold| !(2..=answers.len()).contains(&threshold.into())) {
         return Err(usage(
             "--threshold must be at least 2, and at most the number of answer files",
@@ -141,7 +135,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
             answers.iter().for_each(ReceivedAnswer::print);
             confirm(
                 args.yes,
-                "Has each operator confirmed their fingerprint, and is the list complete?",
+                Question::TrustDtas,
                 "run the same command to try again; if the fingerprints differ, ask that operator to resend the answer file",
             )?;
             write_customer(&instance, &answers)?;
@@ -149,6 +143,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
 
         print_heading(2, 4, "this machine");
         let login = LoginSetup {
+            allows_single_dta: args.single_dta,
             issuer: &request.issuer,
             customer: &instance.etc("customer.toml"),
             console: Some(&console),

@@ -22,8 +22,9 @@ use base::files::low_level::{self, NewFileOwner};
 use base::text::MAX_FILE_LEN;
 use base::time::{Timestamp, unix_seconds};
 use base::{Error, Result};
+use cli_support::confirmation::Question;
 use cli_support::instance_files::{create_error, entries};
-use cli_support::terminal_io::{self, RequiredInput, print_line, print_wrapped};
+use cli_support::terminal_io::{self, print_line, print_wrapped};
 use cli_support::{Instance, RootDirArgs, no_instance_remedy, output, parse_instance_name};
 use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
@@ -171,11 +172,7 @@ fn confirm_removal(instance: &Instance, record: &RemovalRecord, is_given: bool) 
         return Ok(());
     }
 
-    let required = RequiredInput {
-        what: "your consent",
-        remedy: "pass --yes with the instance's name, or run this command in a terminal",
-    };
-    if terminal_io::ask("Type the instance's name to remove it: ", required)? != *name {
+    if Question::RemoveInstance.ask_for_name("Type the instance's name to remove it: ")? != *name {
         return Err(
             refused(format!("you did not type {name}; nothing was changed"))
                 .remedy_is("run the same command to be asked again"),

@@ -29,7 +29,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
     /// Only check that the backup can be restored. This changes nothing. For a D-TA, it asks the HSM for the seal key.
-    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys"])]
+    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
     #[arg(long, value_name = "FILE")]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::{refused, usage};
 use base::plural::pluralise;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io;
 use cli_support::{Instance, InstanceKind, RESTORE_MARKER, output};
 use login::{BackupTrust, LoginRestoreReport, NewerRestrictions};
@@ -91,10 +91,12 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     }
 
     // Whoever names a folder has not seen which file that means.
-    let question = format!("Replace the login service's database with {file}?");
+    if args.path.is_dir() {
+        terminal_io::print_diagnostic("", &format!("The newest backup in this folder is {file}."));
+    }
     confirm(
         args.yes || !args.path.is_dir(),
-        &question,
+        Question::RestoreDatabase,
         "nothing was changed",
     )?;
     let restrictions = match flags.discard_restrictions {

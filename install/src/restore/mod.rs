@@ -29,7 +29,7 @@ use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::time::unix_seconds;
-use cli_support::confirmation::confirm;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -393,7 +393,7 @@ impl<'a> InstanceRestore<'a> {
             "The old machine must be off, and must never start again."
         };
         print_wrapped("", warning);
-        confirm(self.args.yes, "Restore it?", "nothing was changed")
+        confirm(self.args.yes, Question::Restore, "nothing was changed")
     }
 
     /// Marks the restore as under way.

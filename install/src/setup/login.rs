@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::error::failed;
+use base::error::{failed, usage};
 use base::text::ZeroizingText;
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::create_error;
@@ -34,6 +34,19 @@ pub(crate) struct LoginSetup<'a> {
     /// The login service's `customer.toml`.
     pub(crate) customer: &'a Path,
     pub(crate) console: Option<&'a ConsoleSetup<'a>>,
+    /// Whether `--single-dta` is given.
+    pub(crate) allows_single_dta: bool,
+}
+
+/// Refuses a login service with one D-TA, unless that `is_allowed`.
+pub(crate) fn ensure_several_dtas(count: usize, is_allowed: bool) -> Result {
+    if count > 1 || is_allowed {
+        return Ok(());
+    }
+    Err(
+        usage("with only one D-TA, its operators could impersonate every user")
+            .remedy_is("use two or more D-TAs, or accept the risk with --single-dta"),
+    )
 }
 
 pub(crate) fn set_up(
@@ -46,6 +59,7 @@ pub(crate) fn set_up(
         issuer,
         customer,
         console,
+        allows_single_dta,
     } = *login;
 
     let portal = PortalSetup::new(
@@ -106,6 +120,7 @@ pub(crate) fn set_up(
     }
 
     login_server::verifier::Config::ensure_not_machine_customer(&config)?;
+    ensure_several_dtas(config.dtas.len(), allows_single_dta)?;
     client::outbound::use_settings_in(&instance.config_dir());
     let proxy = outbound_proxy::from_shell(&config);
     let share = fetch_server_share(instance, config)?;
@@ -293,11 +308,7 @@ impl PortalSetup {
         let given = if has_tls {
             listener.certificate(instance, "dta-portal")?
         } else {
-            if listener.is_guided {
-                listener.certificate.ensure_none("portal")?;
-            } else {
-                listener.certificate.warn_if_given();
-            }
+            listener.certificate.ensure_none("portal")?;
             None
         };
 

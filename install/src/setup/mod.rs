@@ -44,6 +44,7 @@ pub fn setup(args: SetupArgs) -> Result {
                 issuer,
                 customer,
                 console: None,
+                allows_single_dta: args.single_dta,
             };
             login::set_up(
                 &instance(InstanceKind::Login)?,

@@ -6,7 +6,6 @@ use std::path::Path;
 use base::Result;
 use base::error::usage;
 use base::text::ZeroizingText;
-use cli_support::output::is_json;
 use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, VERIFIER_USER};
 use client::outbound::{OutboundProxy, PASSWORD_FILE, SETTINGS_FILE, read_password};
@@ -64,12 +63,10 @@ pub(super) fn write_settings(
     }
     instance.write_missing(&[(file, text)])?;
 
-    if !is_json() {
-        print_wrapped(
-            "note: ",
-            &format!("the services will call D-TAs and applications through the proxy {url}."),
-        );
-    }
+    print_wrapped(
+        "note: ",
+        &format!("the services will call D-TAs and applications through the proxy {url}."),
+    );
     Ok(())
 }
 

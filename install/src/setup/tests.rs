@@ -50,6 +50,7 @@ fn a_login_service_is_not_set_up_over_another() {
     let machine = TestMachine::with_login_files();
     let args: SetupArgs = machine.args("login --self-signed");
     let login = LoginSetup {
+        allows_single_dta: true,
         issuer: &format!("https://{}", machine.address).parse().unwrap(),
         customer: &machine.path("etc/dta/login/customer.toml"),
         console: None,
@@ -75,6 +76,7 @@ fn a_login_service_is_not_set_up_for_a_customer_whose_server_share_is_public() {
     );
     let args: SetupArgs = machine.args("second --self-signed");
     let login = LoginSetup {
+        allows_single_dta: true,
         issuer: &format!("https://{}", machine.address).parse().unwrap(),
         customer: &customer,
         console: None,

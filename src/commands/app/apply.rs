@@ -3,6 +3,7 @@
 //! The command holds no lock while it waits for an answer. The verifier refuses if anything has changed meanwhile.
 
 use base::Result;
+use cli_support::confirmation::Question;
 use cli_support::output;
 use login::app_registry::AppComparison;
 use serde_json::json;
@@ -10,10 +11,10 @@ use serde_json::json;
 use super::change::{apply_tables, compare_tables, confirm_differences};
 use crate::commands::login::verifier_client::VerifierArgs;
 
-pub(super) fn run(verifier_args: &VerifierArgs, dry_run: bool) -> Result {
+pub(super) fn run(verifier_args: &VerifierArgs, dry_run: bool, yes: bool) -> Result {
     let AppComparison { differences, seen } = compare_tables(verifier_args)?;
     if !dry_run {
-        confirm_differences(&differences, "Apply these tables?")?;
+        confirm_differences(&differences, Question::ApplyTables, yes)?;
         apply_tables(verifier_args, seen)?;
         verifier_args.settings_warnings(None).warn();
     }

@@ -10,8 +10,7 @@ use std::path::Path;
 use base::error::{error_chain, failed, refused};
 use base::files::{DraftFile, FileVisibility};
 use base::{Hash, Result};
-use cli_support::confirmation::is_interactive;
-use cli_support::terminal_io;
+use cli_support::confirmation::{Question, confirm};
 use login::app_registry::{AppChange, AppComparison, AppDifference, AppRegistryCommand};
 use login::settings::{Origin, RegisteredApp};
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest, UNKNOWN_REQUEST};
@@ -33,6 +32,14 @@ enum AppChangeRoute {
     Reload,
     /// The verifier is stopped, and reads the file when it starts. The error says why the database could not be used.
     File(Option<base::Error>),
+}
+
+/// The flag of each command that also applies the edits of `verifier.toml`.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct EditConsent {
+    /// Apply the edits of verifier.toml without asking, even if they undo a change made elsewhere.
+    #[arg(long)]
+    yes: bool,
 }
 
 pub(super) struct AppChangeResult {
@@ -102,13 +109,14 @@ fn with_scheme(address: &str) -> Option<String> {
 pub(super) fn change(
     verifier_args: &VerifierArgs,
     id: &str,
+    consent: EditConsent,
     decide: impl FnOnce(Option<RegisteredApp>) -> Result<Option<RegisteredApp>>,
 ) -> Result<AppChangeResult> {
     let named = verifier_args.path()?;
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
 
-    let lock = lock_config_for_reload(verifier_args)?;
+    let lock = lock_config_for_reload(verifier_args, consent.yes)?;
     let mut config = verifier_args.config()?;
     let warnings = verifier_args.settings_warnings(None);
 
@@ -190,7 +198,7 @@ pub(super) fn change(
     let mut outcome = sent.map(warn_of_earlier_releases);
     if needs_reload {
         drop(lock);
-        let lock = outcome.and_then(|()| lock_config_for_reload(verifier_args));
+        let lock = outcome.and_then(|()| lock_config_for_reload(verifier_args, consent.yes));
         outcome = lock.and_then(|_lock| reload(&config));
     }
 
@@ -259,9 +267,13 @@ pub(super) fn apply_tables(verifier_args: &VerifierArgs, seen: Hash) -> Result {
     Ok(())
 }
 
-/// Shows the differences. If one undoes a change from elsewhere, warns, and puts the `question` to a person who is there.
+/// Shows the differences. If one undoes a change from elsewhere, warns, and asks the `question`.
 /// All of it goes to standard error, so that standard output has only the command's result.
-pub(super) fn confirm_differences(differences: &[AppDifference], question: &str) -> Result {
+pub(super) fn confirm_differences(
+    differences: &[AppDifference],
+    question: Question,
+    yes: bool,
+) -> Result {
     differences.iter().for_each(|one| eprintln!("{one}"));
 
     let undoing = differences.iter().filter(|one| one.undoes);
@@ -274,15 +286,12 @@ pub(super) fn confirm_differences(differences: &[AppDifference], question: &str)
         "warning: this undoes what the console, a command or another machine has changed in {}",
         ids.join(", ")
     );
-    match !is_interactive() || terminal_io::ask_yes(question)? {
-        true => Ok(()),
-        false => Err(refused("nothing was applied").remedy_is(KEEP_CURRENT_REMEDY)),
-    }
+    confirm(yes, question, KEEP_CURRENT_REMEDY)
 }
 
 /// [`lock_config`] for a command that reloads the verifier. A reload also applies edits of the file that the operator has
 /// not named, so those are shown first. The lock is released while a question is open.
-fn lock_config_for_reload(verifier_args: &VerifierArgs) -> Result<File> {
+fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<File> {
     let mut agreed = None;
     loop {
         let lock = lock_config(verifier_args)?;
@@ -294,7 +303,7 @@ fn lock_config_for_reload(verifier_args: &VerifierArgs) -> Result<File> {
             Ok(edits) if !edits.differences.is_empty() && agreed != Some(edits.seen) => {
                 drop(lock);
                 eprintln!("note: this command also applies these edits of verifier.toml:");
-                confirm_differences(&edits.differences, "Apply these edits?")?;
+                confirm_differences(&edits.differences, Question::ApplyEdits, yes)?;
                 agreed = Some(edits.seen);
             }
             _ => return Ok(lock),

@@ -16,7 +16,7 @@ use login::settings::{ClaimRule, RegisteredApp, ScopeRule};
 use login_server::verifier::cluster_sync::tables_differ_message;
 use serde_json::json;
 
-use self::change::{AppChangeResult, change, current_apps};
+use self::change::{AppChangeResult, EditConsent, change, current_apps};
 use self::example_app::ExampleAppArgs;
 use crate::commands::login::verifier_client::VerifierArgs;
 
@@ -44,6 +44,8 @@ enum AppSubcommand {
         id: String,
         #[command(flatten)]
         terms: AppSettingsArgs,
+        #[command(flatten)]
+        consent: EditConsent,
     },
     /// List the applications.
     #[command(after_help = "Example: dta app list")]
@@ -53,23 +55,30 @@ enum AppSubcommand {
     NewSecret {
         /// The application's client id.
         id: String,
+        #[command(flatten)]
+        consent: EditConsent,
     },
     /// Remove an application.
     #[command(after_help = "Example: dta app remove grafana")]
     Remove {
         /// The application's client id.
         id: String,
+        #[command(flatten)]
+        consent: EditConsent,
     },
     /// Replace the instance's applications with those in this machine's verifier.toml. All other applications are
     /// removed.
     ///
     /// The command shows each difference. If a difference would undo a change made elsewhere, such as in the console,
-    /// the command asks for confirmation. In a script, it only prints a warning.
+    /// the command asks for confirmation.
     #[command(after_help = "Example: dta app apply --dry-run")]
     Apply {
         /// Show the differences, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask, even if a difference undoes a change made elsewhere.
+        #[arg(long, conflicts_with = "dry_run")]
+        yes: bool,
     },
     /// Create a key for `id_token_keys`.
     #[command(after_help = "Example: dta app new-key --out id-token.pem")]
@@ -93,6 +102,8 @@ struct AppAddArgs {
     public: bool,
     #[command(flatten)]
     terms: AppSettingsArgs,
+    #[command(flatten)]
+    consent: EditConsent,
 }
 
 /// What `add` and `set` have in common.
@@ -266,8 +277,8 @@ pub(crate) fn run_app(
 ) -> Result {
     match command {
         AppSubcommand::Add(args) => add(&verifier_args, args),
-        AppSubcommand::Set { id, terms } => {
-            let changed = change(&verifier_args, &id, |old| {
+        AppSubcommand::Set { id, terms, consent } => {
+            let changed = change(&verifier_args, &id, consent, |old| {
                 Ok(Some(terms.apply_to(require_app(old, &id)?)))
             })?;
             output::print(&changed.new, |new| new.iter().for_each(print_app))?;
@@ -280,31 +291,34 @@ pub(crate) fn run_app(
             }
             output::print(&current.apps, |apps| apps.iter().for_each(print_app))
         }
-        AppSubcommand::NewSecret { id } => {
+        AppSubcommand::NewSecret { id, consent } => {
             let secret = SecretText::random_long();
-            let changed = change(&verifier_args, &id, |old| match require_app(old, &id)? {
-                RegisteredApp { public: true, .. } => {
-                    Err(refused(format!("{id} is public, and has no secret")))
+            let changed = change(&verifier_args, &id, consent, |old| {
+                match require_app(old, &id)? {
+                    RegisteredApp { public: true, .. } => {
+                        Err(refused(format!("{id} is public, and has no secret")))
+                    }
+                    old => Ok(Some(RegisteredApp {
+                        secret_sha256: Some(base::sha256(secret.0.as_bytes())),
+                        ..old
+                    })),
                 }
-                old => Ok(Some(RegisteredApp {
-                    secret_sha256: Some(base::sha256(secret.0.as_bytes())),
-                    ..old
-                })),
             })?;
             print_credentials(changed, &id, Some(&secret))
         }
-        AppSubcommand::Remove { id } => {
+        AppSubcommand::Remove { id, consent } => {
             // A table that is left here of an application that is gone can be removed too.
             let has_table = verifier_args.config()?.app.iter().any(|app| app.id == id);
             let remove = |old| match has_table {
                 true => Ok(None),
                 false => require_app(old, &id).map(|_| None),
             };
-            change(&verifier_args, &id, remove)?.outcome?;
+            change(&verifier_args, &id, consent, remove)?.outcome?;
             output::print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
-        AppSubcommand::Apply { dry_run } => apply::run(&verifier_args, dry_run),
+        AppSubcommand::Apply { dry_run, yes } => apply::run(&verifier_args, dry_run, yes),
         AppSubcommand::NewKey { out, es256 } => {
+            verifier_args.ensure_absent()?;
             files::create(
                 &out,
                 IdTokenKey::generate(algorithm(es256)).as_bytes(),
@@ -314,7 +328,10 @@ pub(crate) fn run_app(
                 println!("wrote {}", out.display())
             })
         }
-        AppSubcommand::Example(args) => example_app::run(args),
+        AppSubcommand::Example(args) => {
+            verifier_args.ensure_absent()?;
+            example_app::run(args)
+        }
     }
 }
 
@@ -338,7 +355,7 @@ fn add(verifier_args: &VerifierArgs, args: AppAddArgs) -> Result {
         ));
     }
 
-    let changed = change(verifier_args, &app.id, |old| match old {
+    let changed = change(verifier_args, &app.id, args.consent, |old| match old {
         Some(RegisteredApp { id, .. }) => Err(refused(format!(
             "application {id:?}: this id is already in use"
         ))),

@@ -6,9 +6,10 @@ use audit::{LogKey, LogOrigin};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE_LEN};
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
+use cli_support::confirmation::Question;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::terminal_io;
 use operator_protocol::operator::{ManifestChainReply, OperatorOp};
 use quorum::ManifestChain;
 use serde_json::json;
@@ -17,11 +18,6 @@ use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
 use super::json_path::lossy_path;
-
-const NAME: RequiredInput = RequiredInput {
-    what: "the name of the D-TA",
-    remedy: "pass --yes NAME, or run it on a terminal",
-};
 
 /// Arguments of `dta audit export-key`.
 #[derive(Debug, clap::Args)]
@@ -100,13 +96,12 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
     let given = match &args.yes {
         Some(yes) => yes.clone(),
         None => {
-            NAME.ensure_can_ask()?;
             terminal_io::print_diagnostic(
                 "",
                 "Anyone with the log key can search the whole log for a given identity, for as long as the log is \
                  kept. You cannot revoke the key. This export is logged.",
             );
-            terminal_io::ask(&format!("Type {name} to export it: "), NAME)?
+            Question::ExportLogKey.ask_for_name(&format!("Type {name} to export it: "))?
         }
     };
 

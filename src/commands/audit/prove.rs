@@ -36,7 +36,7 @@ pub(crate) struct ProveArgs {
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// The directory of the archived shard that holds the entry, or a whole archive.
-    #[arg(long, value_name = "DIR", requires = "entry")]
+    #[arg(long, value_name = "DIR", requires = "entry", conflicts_with = "since")]
     shard: Option<PathBuf>,
     /// The file to write; it must not exist.
     #[arg(long, value_name = "FILE")]

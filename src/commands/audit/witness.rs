@@ -69,7 +69,12 @@ pub(crate) struct CosignArgs {
     #[command(flatten)]
     source: CosignSourceArgs,
     /// The proof that the log extends the last checkpoint, from `dta audit prove --since LAST`.
-    #[arg(long, value_name = "FILE", requires = "checkpoint")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "checkpoint",
+        conflicts_with = "log"
+    )]
     proof: Option<PathBuf>,
     /// Start witnessing this log. Use it for the first cosignature only.
     #[arg(long)]

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
 use base::{Error, ExitKind, Result};
+use cli_support::confirmation::Question;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::terminal_io;
 use operator_protocol::operator::{CustomerListReply, CustomerReport, MasterKeyState, OperatorOp};
 use quorum::Timestamp;
 use thiserror::Error;
@@ -322,7 +323,7 @@ fn recent_use(report: &CustomerReport, key: KeyVersion, now: u64) -> Option<Stri
 
 /// Shows what will be lost and each key's last use, and asks the operator to type the customer's name.
 fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
-    RequiredInput::KEY_NAME_CONFIRMATION.ensure_can_ask()?;
+    Question::RetireKey.ensure_can_ask()?;
     let name = args.name.clone();
     let report: CustomerReport = args.socket.call(OperatorOp::CustomerShow { name })?;
     eprint!("{}", describe(&report));
@@ -344,7 +345,7 @@ fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
     );
 
     let question = format!("Type the customer's name to retire {}: ", args.key);
-    let typed = terminal_io::ask(&question, RequiredInput::KEY_NAME_CONFIRMATION)?;
+    let typed = Question::RetireKey.ask_for_name(&question)?;
     if typed != args.name {
         return Err(CustomerCommandError::NotConfirmed { name: report.name }.into());
     }

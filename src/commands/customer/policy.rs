@@ -18,7 +18,7 @@ pub(crate) enum PolicyCommand {
     Show(PolicyShowArgs),
     /// Set a customer's policy from a file. Settings that the file omits return to their defaults.
     ///
-    /// A file without any setting is refused. Each limit that the new policy loosens is reported on standard error.
+    /// The command refuses a file that would loosen a limit by omitting it, and a file without any setting. Each limit that the new policy loosens is reported on standard error.
     ///
     /// The audit log records the old and the new policy. New restrictions take effect before this command returns.
     #[command(after_help = "Example: dta customer policy set acme --file policy.toml")]
@@ -54,18 +54,21 @@ pub(super) fn run(command: PolicyCommand) -> Result {
             let (policy, written) = read(&file, &name)?;
             let show = OperatorOp::CustomerShow { name: name.clone() };
             let before: CustomerReport = socket.call(show)?;
-            let report: CustomerReport = socket.call(OperatorOp::PolicySet { name, policy })?;
+            let old = before.policy.ok_or_else(|| {
+                Error::new(
+                    ExitKind::Failed,
+                    "the authority did not send the current policy",
+                )
+            })?;
 
-            let both = before.policy.as_ref().zip(report.policy.as_ref());
-            for (key, how) in both.map_or_else(Vec::new, |(old, new)| loosened_settings(old, new)) {
-                let why = match has_key(&written, &key) {
-                    true => "",
-                    false => " (the default, because the file omits it)",
-                };
-                eprintln!("loosened `{key}`: {how}{why}");
+            let loosened = loosened_settings(&old, &policy);
+            ensure_written(&loosened, &written, &name)?;
+            let report: CustomerReport = socket.call(OperatorOp::PolicySet { name, policy })?;
+            for (key, how) in loosened {
+                eprintln!("loosened `{key}`: {how}");
             }
 
-            if let Some((old, new)) = both
+            if let Some(new) = &report.policy
                 && new.permit_window_days < old.permit_window_days
                 && !has_key(&written, "permit_window_days")
             {
@@ -81,8 +84,24 @@ pub(super) fn run(command: PolicyCommand) -> Result {
     }
 }
 
-/// Reads a policy, and refuses a file that sets nothing. That would lift every restriction, and is usually what a
-/// failed `policy show >FILE` left.
+/// Refuses a file that would loosen a setting without mentioning it.
+fn ensure_written(loosened: &[(String, String)], written: &toml::Table, customer: &str) -> Result {
+    let omitted = loosened.iter().filter(|(key, _)| !has_key(written, key));
+    let omitted = Vec::from_iter(omitted.map(|(key, how)| format!("`{key}` ({how})")));
+    if omitted.is_empty() {
+        return Ok(());
+    }
+
+    let what = format!(
+        "the file omits settings whose defaults would loosen the policy: {}; nothing was changed",
+        omitted.join(", ")
+    );
+    Err(Error::new(ExitKind::Usage, what).remedy_is(format!(
+        "write each of them in the file; `dta customer policy show {customer}` prints the whole policy to edit"
+    )))
+}
+
+/// Reads a policy, and refuses a file that sets nothing. That is usually what a failed `policy show >FILE` left.
 fn read(file: &Path, customer: &str) -> Result<(CustomerPolicy, toml::Table)> {
     let (policy, config::ConfigSnapshot { table: written, .. }) = match config::load_with_source(
         file,
@@ -113,8 +132,7 @@ fn read(file: &Path, customer: &str) -> Result<(CustomerPolicy, toml::Table)> {
         file.display()
     );
     Err(Error::new(ExitKind::Usage, what).remedy_is(format!(
-        "edit the output of `dta customer policy show {customer}`; to return to the defaults, write only \
-         `permit_window_days = 7`"
+        "edit the output of `dta customer policy show {customer}`"
     )))
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct KeyAddArgs {
     /// The customer's name.
     name: String,
     /// The signed key request that the customer created with `dta request sign-key`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval", "plan", "transcript"])]
     signed_by: Option<PathBuf>,
     /// The key request that was approved with `dta ceremony approve`.
     #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]

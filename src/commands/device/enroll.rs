@@ -22,10 +22,10 @@ pub(crate) struct DeviceEnrollArgs {
     #[arg(long, value_name = "NAME", required_unless_present = "invitation")]
     id: Option<String>,
     /// Enrol at a login service instead, using the invitation URL in this file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "id"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "id", "key", "together"])]
     invitation: Option<PathBuf>,
     /// The certificate of that service's private CA.
-    #[arg(long, value_name = "FILE", requires = "invitation")]
+    #[arg(long, value_name = "FILE", requires = "invitation", conflicts_with_all = ["config", "id"])]
     ca_file: Option<PathBuf>,
     /// Where to keep the token: a new file, readable by its owner only.
     #[arg(long, value_name = "FILE")]

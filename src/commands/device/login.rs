@@ -20,6 +20,10 @@ use crate::commands::request::MasterKeyArgs;
 
 /// `dta device login`
 #[derive(Debug, clap::Args)]
+#[command(
+    mut_arg("key", |flag| flag.requires("config").conflicts_with_all(["at", "new_pin_file"])),
+    mut_arg("together", |flag| flag.requires("config").conflicts_with_all(["at", "new_pin_file"]))
+)]
 pub(crate) struct DeviceLoginArgs {
     /// The device file that `dta device enroll` created.
     #[arg(long, value_name = "FILE")]
@@ -31,12 +35,12 @@ pub(crate) struct DeviceLoginArgs {
     #[arg(long, value_name = "URL", conflicts_with = "server")]
     at: Option<url::Url>,
     /// The customer's configuration, to fetch today's time permit from every D-TA.
-    #[arg(long, value_name = "FILE", group = "permit", requires = "server")]
+    #[arg(long, value_name = "FILE", group = "permit", requires = "server", conflicts_with_all = ["at", "new_pin_file"])]
     config: Option<PathBuf>,
     #[command(flatten)]
     key: MasterKeyArgs,
     /// Sign in without a time permit.
-    #[arg(long, group = "permit", requires = "server")]
+    #[arg(long, group = "permit", requires = "server", conflicts_with_all = ["at", "new_pin_file", "key", "together"])]
     no_permit: bool,
     /// Read the PIN from the first line of this file instead of asking for it.
     #[arg(long, value_name = "FILE")]

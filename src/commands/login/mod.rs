@@ -12,7 +12,7 @@ use base::error::failed;
 use base::time::{Timestamp, parse_since, parse_until};
 use base::{Error, ExitKind, Result};
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
-use cli_support::confirmation::CONSENT;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::output;
 use cli_support::terminal_io::{self};
 use login::Seconds;
@@ -162,6 +162,7 @@ impl MaintenanceCommand {
                 })
             }
             Self::CheckPage { url, ca_file } => {
+                verifier_args.ensure_absent()?;
                 check_page(&url, HttpUserAgent::new(ca_file.as_deref())?)
             }
         }
@@ -305,29 +306,24 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         return Ok(());
     }
 
-    if !yes {
-        CONSENT.ensure_can_ask()?;
-        if !std::io::stdout().is_terminal() {
-            eprint!("{text}");
-        }
+    // The questions go to standard error.
+    if !yes && terminal_io::can_ask() && !std::io::stdout().is_terminal() {
+        eprint!("{text}");
     }
 
     // The rollback is settled first, so that it need not wait for a D-TA's operator.
     let config = verifier_args.config()?;
     if let Some(alarm) = rollback {
-        if !yes && !terminal_io::ask_yes("Have you repeated the changes that may be lost?")? {
-            return Err(base::error::refused("the alarm was not cleared")
-                .remedy_is(status_text::CHECK_LOST_CHANGES));
-        }
+        confirm(
+            yes,
+            Question::AcknowledgeRollback,
+            status_text::CHECK_LOST_CHANGES,
+        )?;
         call_verifier::<()>(&config, &LoginOperatorRequest::AcknowledgeRollback(alarm))?;
         eprintln!("acknowledged the rollback");
     }
     if let Some(first) = undelivered.first() {
-        if !yes && !terminal_io::ask_yes("Have you followed up on what was given up?")? {
-            return Err(
-                base::error::refused("the warning was not cleared").remedy_is(first.remedy.clone())
-            );
-        }
+        confirm(yes, Question::AcknowledgeUndelivered, &first.remedy)?;
         call_verifier::<()>(
             &config,
             &LoginOperatorRequest::AcknowledgeUndelivered(status.counts.undelivered),
@@ -338,22 +334,19 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         return Ok(());
     }
 
-    if !yes {
-        if unsuspended.is_some()
-            && !terminal_io::ask_yes("Has each operator suspended that customer?")?
-        {
-            return Err(base::error::refused("the warning was not cleared")
-                .remedy_is(status_text::HAVE_IT_SUSPENDED));
-        }
-
-        if has_requests
-            && !terminal_io::ask_yes(
-                "Is that key revoked, or do you know who has made these requests?",
-            )?
-        {
-            return Err(base::error::refused("the alarm was not cleared")
-                .remedy_is(status_text::GET_NEW_KEYS));
-        }
+    if unsuspended.is_some() {
+        confirm(
+            yes,
+            Question::AcknowledgeSuspension,
+            status_text::HAVE_IT_SUSPENDED,
+        )?;
+    }
+    if has_requests {
+        confirm(
+            yes,
+            Question::AcknowledgeRequests,
+            status_text::GET_NEW_KEYS,
+        )?;
     }
 
     if !forgotten.is_empty() {

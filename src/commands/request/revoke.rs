@@ -45,7 +45,7 @@ pub(crate) struct RevocationsArgs {
     #[arg(long, conflicts_with = "dta")]
     sync: bool,
     /// Synchronise all revocation lists, even if they have more than 25,000 identities in total.
-    #[arg(long, requires = "sync")]
+    #[arg(long, requires = "sync", conflicts_with = "dta")]
     force: bool,
 }
 
@@ -110,14 +110,14 @@ fn report_in_group(group: &DtaGroup, answers: Vec<DtaAnswer<RevocationInfo>>) ->
             );
             Err(failure::client(error).context(what))
         }
-        Some(_) if !is_json() => {
+        Some(_) => {
             terminal_io::print_diagnostic(
                 "note: ",
                 "`dta request revocations --sync` sends the revocation to the other D-TAs once they are reachable",
             );
             Ok(())
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

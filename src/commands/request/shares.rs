@@ -52,10 +52,10 @@ pub(crate) struct TimePermitArgs {
     /// A file of identities, one per line or in a CSV column. Permits are written to --out as they arrive. After an
     /// interruption, run the same command to resume.
     #[arg(long, value_name = "FILE", requires = "out",
-          conflicts_with_all = ["identity", "ticket", "raw"])]
+          conflicts_with_all = ["identity", "ticket", "device_key", "raw"])]
     from_file: Option<std::path::PathBuf>,
     /// For a nightly job: replace the time permits in --out once the new ones are complete.
-    #[arg(long, requires = "from_file")]
+    #[arg(long, requires = "from_file", conflicts_with_all = ["identity", "ticket", "raw"])]
     replace: bool,
     /// The first day, in UTC; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]

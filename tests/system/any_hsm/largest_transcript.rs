@@ -8,6 +8,7 @@ use hsm::protocol::MAX_MESSAGE_BYTES;
 use quorum::Threshold;
 
 use super::rig::{HsmRig, INIT, OFFICER};
+use crate::common::fingerprints::fingerprint_flags;
 use crate::common::write_holder;
 
 const ALL: u8 = Threshold::MAX_HOLDERS;
@@ -86,7 +87,9 @@ fn the_largest_initial_ceremony_and_reshare_sign_less_than_the_check_does() {
     let shares = old.each(|name| rig.share("out", name));
     let everybody = [old.keys(), new.keys(), new_domain.keys()].join(" ");
     let reshare = "ceremony reshare plan.toml --out next --without-off-site-backup";
-    rig.run(&[reshare, &approvals, &shares, &everybody]).ok();
+    let fingerprints = fingerprint_flags(&rig.dta.path("plan.toml")).join(" ");
+    rig.run(&[reshare, &approvals, &shares, &everybody, &fingerprints])
+        .ok();
 
     for transcript in ["out/transcript.json", "next/transcript-2.json"] {
         let value: serde_json::Value = serde_json::from_str(&rig.read(transcript)).unwrap();

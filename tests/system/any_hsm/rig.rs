@@ -208,7 +208,7 @@ impl HsmRig {
     pub(super) fn unlock(&self, shares: &str) {
         for holder in ["any-holder-1", "any-holder-2"] {
             let key = format!("--holder-key holders/{holder}.holder --passphrase-file passphrase");
-            self.run(&["unlock", &self.share(shares, holder), &key])
+            self.run(&["unlock --yes", &self.share(shares, holder), &key])
                 .ok();
         }
         assert_eq!(self.dta.status()["state"], "unlocked");

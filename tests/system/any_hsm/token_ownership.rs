@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use cli_support::confirmation::Question;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::end_to_end::issue_share;
 use super::losses::shell;
 use super::rig::{HOLDERS, HsmRig, INIT, assert_output, on_each_kind_of_token};
+use crate::common::consent::assert_unanswered;
 use crate::common::customer::TestCustomer;
 use crate::common::process::{CommandOutput, ServerProcess, dta};
 use crate::common::pty::{Pty, PtyOptions};
@@ -95,7 +97,7 @@ fn terminal(rig: &HsmRig, line: &str) -> Pty {
 fn unlock_by(rig: &HsmRig, number: u8) -> String {
     let share = rig.share("out", &format!("holder-{number}"));
     format!(
-        "unlock {share} --holder-key holders/any-holder-{number}.holder --passphrase-file passphrase"
+        "unlock --yes {share} --holder-key holders/any-holder-{number}.holder --passphrase-file passphrase"
     )
 }
 
@@ -190,7 +192,7 @@ fn a_sealed_practice_copy_changes_nothing(quirks: &str) {
     );
     assert_output(&terminal.end(), 4, &["the HSM is unchanged"]);
 
-    copy.run(&rig, "session open").ok();
+    copy.run(&rig, "session open --yes").ok();
     copy.run(&rig, "lock").ok();
     assert_eq!(copy.authority.terminate(), 0);
     assert_output(
@@ -248,7 +250,11 @@ fn a_replaced_machine_serves_on_and_changes_nothing_until_root_reclaims_the_toke
         );
         rig.run(&["ceremony reshare --abort"]).ok();
         try_every_change(&rig, |line| rig.run(&[line]), &TAKEN[..1]);
-        for command in ["customer suspend shop", "customer resume shop", "lock"] {
+        for command in [
+            "customer suspend shop",
+            "customer resume shop",
+            "lock --yes",
+        ] {
             rig.run(&[command]).ok();
         }
         rig.stop_authority();
@@ -290,6 +296,7 @@ fn a_reshare_on_a_copy_is_survived_by_a_reclaim_and_a_reshare(quirks: &str) {
     forget_histories(&rig);
 
     assert_output(&rig.run(&["status"]), 5, &TAKEN);
+    assert_unanswered(&rig.run(&["lock"]), Question::LockForGood);
     let mut terminal = terminal(&rig, "lock --socket operator.sock");
     terminal.answer("Lock it anyway?", "no");
     assert_output(&terminal.end(), 4, &["only usable copy of the secrets"]);
@@ -416,5 +423,13 @@ fn a_repeated_recovery_says_that_it_takes_the_token() {
         "no",
     );
     assert_output(&terminal.end(), 4, &["you answered no"]);
-    assert_output(&script("two"), 0, &["warning: An earlier recovery"]);
+    assert_unanswered(&script("two"), Question::TakeOverHsm);
+    let agreed = rig.run(&[
+        &recover("two"),
+        &rig.share("out", "-dora-"),
+        dora,
+        HOLDERS,
+        "--yes",
+    ]);
+    assert_output(&agreed, 0, &["warning: An earlier recovery"]);
 }

@@ -86,7 +86,11 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     );
     assert!(!customer.path("permits.ndjson").exists());
 
-    allow(&beta, &customer, "max_batch = 1000\n");
+    allow(
+        &beta,
+        &customer,
+        "max_batch = 1000\n[rates.time-permit]\nper_minute = 60000\nburst = 31000\n",
+    );
     let printed = fetch().ok();
     assert!(
         printed.contains("resuming after identity 256 of 300"),

@@ -150,14 +150,15 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
         let output = dta.operator(&format!("customer policy set acme --file {file:?}"));
         let printed = output.failed(2);
         assert_contains(&printed, "policy.toml is empty");
-        assert_contains(&printed, "write only `permit_window_days = 7`");
+        assert_contains(&printed, "dta customer policy show acme");
     }
     let printed = set(&dta, &customer, "permit_window_days = \"ten\"").failed(2);
     assert_contains(&printed, "docs/guide/dta/customers.md");
     let missing = dta.operator("customer policy set acme --file no-such-policy.toml");
     assert_contains(missing.failed(2), "--file");
     assert_eq!(policy(&dta), kept);
-    set(&dta, &customer, "permit_window_days = 2").ok();
+    let all = "operations = ['client-share', 'server-share', 'time-permit']";
+    set(&dta, &customer, all).ok();
     assert_eq!(policy(&dta), json!(state::CustomerPolicy::default()));
 }
 
@@ -181,17 +182,39 @@ fn setting_a_policy_names_what_it_loosens_and_nothing_else() {
         "shortened `permit_window_days`: from 7 to 2 (because the file omits it)\n"
     );
     assert_eq!(loosened(strict), "");
+
+    let kept = policy(&dta);
+    let printed = set(&dta, &customer, "max_batch = 6").failed(2);
+    for key in [
+        "operations",
+        "suites",
+        "ip_ranges",
+        "require_sealed",
+        "rates.time-permit.burst",
+    ] {
+        assert_contains(&printed, &format!("`{key}` ("));
+    }
+    assert_eq!(policy(&dta), kept);
+
+    let loose = r#"operations = ["client-share", "server-share", "time-permit"]
+        permit_window_days = 3
+        max_batch = 6
+        suites = ["RO"]
+        ip_ranges = []
+        require_sealed = ["server-share"]
+        origins = ["https://app.example"]
+        rates.time-permit = { per_minute = 60000, burst = 31000 }"#;
     assert_eq!(
-        loosened("permit_window_days = 3\nmax_batch = 6\norigins = [\"https://app.example\"]"),
-        "loosened `operations`: now allows client-share, server-share (the default, because the file omits it)
+        loosened(loose),
+        "loosened `operations`: now allows client-share, server-share
 loosened `permit_window_days`: from 2 to 3
 loosened `max_batch`: from 5 to 6
-loosened `suites`: now allows RO (the default, because the file omits it)
-loosened `ip_ranges`: now allows every address (the default, because the file omits it)
-loosened `require_sealed`: no longer covers client-share (the default, because the file omits it)
+loosened `suites`: now allows RO
+loosened `ip_ranges`: now allows every address
+loosened `require_sealed`: no longer covers client-share
 loosened `origins`: now allows https://app.example
-loosened `rates.time-permit.per_minute`: from 1 to 60000 (the default, because the file omits it)
-loosened `rates.time-permit.burst`: from 2 to 31000 (the default, because the file omits it)
+loosened `rates.time-permit.per_minute`: from 1 to 60000
+loosened `rates.time-permit.burst`: from 2 to 31000
 "
     );
     loosened("max_batch = 6");

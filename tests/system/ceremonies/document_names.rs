@@ -8,7 +8,10 @@ use crate::reshares::reshare_two_hsms::started_hsm;
 #[track_caller]
 fn assert_refused_at_once(dta: &Dta, words: &str, file: &str) {
     let socket = dta.arg("operator.sock");
-    let words = format!("{words} --socket {socket:?}");
+    let words = match words.contains("--remote") {
+        true => words.to_owned(),
+        false => format!("{words} --socket {socket:?}"),
+    };
     let shown = dta.on_terminal("vt100", &words).end();
     assert_eq!(shown.code, 6, "{}", shown.stdout);
     let wanted = format!("{file} already exists");

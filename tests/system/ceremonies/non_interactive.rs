@@ -73,7 +73,7 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     );
     dta.operator("ceremony reshare --abort").ok();
 
-    let drill = format!("ceremony drill --backup {backup:?}");
+    let drill = format!("ceremony drill --own-copy --backup {backup:?}");
     let words = format!("{drill} {people} --socket {socket:?}");
     names_the_flag(&dta, &words, passphrases);
     names_the_flag(&dta, &format!("{drill} {people} --domain"), passphrases);

@@ -120,7 +120,7 @@ fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not
         &[&REHEARSE[..], &["--json"]].concat(),
         &[("TMPDIR", place)],
     );
-    assert_eq!(next.stderr, "");
+    assert!(!next.stderr.contains("removed"), "{next:?}");
     assert!(next.ok().contains("\"rehearsed\":true"));
     assert_eq!(directories(place), in_use);
     living.signal(Signal::CONT);

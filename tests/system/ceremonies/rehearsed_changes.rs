@@ -51,7 +51,11 @@ fn a_reshare_is_rehearsed_with_its_commands_and_the_d_ta_itself_is_not_touched()
     assert_nothing_is_left(temporary.path());
     assert_eq!(dta.audit_entries(), before);
     let quiet = run_in_dir_with(&dta, &[&RESHARE[..], &["--json"]].concat(), &[]);
-    assert_eq!(quiet.stderr, "");
+    assert!(
+        quiet.stderr.starts_with("note: All 2 shares are needed"),
+        "{quiet:?}"
+    );
+    assert!(!quiet.stderr.contains("REHEARSAL"), "{quiet:?}");
     assert!(quiet.ok().contains("\"rehearsed\":true"));
 }
 

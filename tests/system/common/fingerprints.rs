@@ -1,7 +1,11 @@
 //! People read out their fingerprints.
 
+use std::path::Path;
+
 use holder::key_fingerprint::ClaimedKeyOwner;
+use holder::plan_approval::decode_plan_text;
 use operator_protocol::holder::HolderPublicKeys;
+use operator_protocol::plan::parse_plan;
 
 use super::Dta;
 use super::pty::Pty;
@@ -12,6 +16,24 @@ pub const FINGERPRINT_PROMPT: &str = "Six words: ";
 /// The label of the page's field for this person, and the person's fingerprint.
 pub fn entry_for(person: &ClaimedKeyOwner) -> (String, String) {
     (format!("The fingerprint of {person}"), person.fingerprint())
+}
+
+/// The flags for the fingerprints of everybody in a plan whose keys are true.
+pub fn fingerprint_flags(plan: &Path) -> Vec<String> {
+    let text = std::fs::read(plan)
+        .ok()
+        .and_then(|bytes| decode_plan_text(&bytes).ok());
+    let plan = text.and_then(|text| parse_plan(&text).ok());
+    let people = plan.iter().flat_map(ClaimedKeyOwner::all_in);
+    people
+        .map(|person| {
+            format!(
+                "--fingerprint={}={}",
+                person.name,
+                person.fingerprint().replace(' ', "-")
+            )
+        })
+        .collect()
 }
 
 impl Dta {

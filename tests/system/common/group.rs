@@ -113,6 +113,6 @@ impl TestCustomer {
             dta.operator(&format!("backup --out {:?}", dta.arg("split.backup")))
                 .ok();
         }
-        self.try_split("--finish").ok();
+        self.try_split("--finish --yes").ok();
     }
 }

@@ -135,8 +135,13 @@ impl LoginInstance {
     }
 
     pub fn set_up(&self, flags: &str) -> CommandOutput {
+        let certificate = if self.issuer.starts_with("https") {
+            "--self-signed"
+        } else {
+            ""
+        };
         self.run(&format!(
-            "setup login --root . --self-signed --customer customer.toml --issuer {} {flags}",
+            "setup login --root . {certificate} --customer customer.toml --issuer {} {flags}",
             self.issuer
         ))
     }

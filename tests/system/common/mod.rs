@@ -3,6 +3,7 @@
 
 pub mod arguments;
 pub mod clock;
+pub mod consent;
 pub mod customer;
 pub mod evil_proxy;
 pub mod faulty_hsm;
@@ -338,7 +339,7 @@ impl Dta {
     /// `dta unlock` for one holder with a given share file.
     pub fn enter_share(&self, number: u8, share: &Path) -> CommandOutput {
         let key = self.key_flags([number]);
-        self.operator(&format!("unlock --share {share:?} {key}"))
+        self.operator(&format!("unlock --yes --share {share:?} {key}"))
     }
 
     /// Unlocks with the shares of these holders.

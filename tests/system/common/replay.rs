@@ -104,7 +104,7 @@ fn answer_task_for(dta: &Dta, line: &CommandLine) -> Option<AnswerTask> {
         .file("--share")
         .or_else(|| share_to_vouch(dta, &request, &key));
 
-    // A script without --fingerprint takes the plan's keys for true.
+    // The page's holder hears the fingerprints of the plan's keys.
     let text = plan.as_ref().and_then(|file| fs::read(file).ok());
     let text = text.and_then(|bytes| holder::plan_approval::decode_plan_text(&bytes).ok());
     let checked = text.and_then(|text| operator_protocol::plan::parse_plan(&text).ok());

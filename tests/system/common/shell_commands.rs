@@ -7,6 +7,16 @@ use super::Dta;
 use super::customer::TestCustomer;
 use super::process::{CommandOutput, dta};
 
+/// `$(read_out MEMBER FILE...)` is the flags for the fingerprints of these public files. MEMBER is `words` or
+/// `approver_words`.
+const READ_OUT: &str = r#"read_out() {
+  for public in "${@:2}"; do
+    dta holder inspect "$public" --json | jq -r --arg name "$(basename "$public" .holder.pub)" \
+      '"--fingerprint=\($name)=\(.'$1' | gsub(" "; "-"))"'
+  done
+}
+"#;
+
 /// A shell in `directory`, which is also its home, with `dta` on the path.
 pub fn shell(directory: &Path, script: &str) -> Command {
     let path = format!(
@@ -69,7 +79,7 @@ impl Dta {
 
     /// `$HSM` is its hsm.toml, `$SHARE1` the first holder's share, and `$KEY1` the flags for that holder's key.
     pub fn sh(&self, script: &str) -> CommandOutput {
-        let mut command = shell(&self.path("."), script);
+        let mut command = shell(&self.path("."), &format!("{READ_OUT}{script}"));
         command
             .envs([self.hsm.environment()])
             .env("HSM", self.hsm.config_path())

@@ -15,7 +15,10 @@ use crate::common::shell_commands::assert_contains;
 use crate::developers::tunnel::MachineFleet;
 use crate::reshares::reshare_faults::SeededRng;
 
-const USUAL: &str = "permit_window_days = 3";
+const USUAL: &str = r#"permit_window_days = 3
+operations = ["client-share", "server-share", "time-permit"]
+max_batch = 31000
+ip_ranges = []"#;
 
 #[derive(Clone, Copy, Debug)]
 enum Misconfiguration {

@@ -4,10 +4,12 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use cli_support::confirmation::Question;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::kills;
 
+use crate::common::consent::assert_unanswered;
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::process::{self, CommandOutput, wait_for};
 use crate::common::pty::{Pty, PtyOptions};
@@ -313,7 +315,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     customer.finish_split(&all);
     assert_contains(
-        customer.request("split --finish").ok(),
+        customer.request("split --finish --yes").ok(),
         "west also serves k1",
     );
     assert_eq!(
@@ -372,12 +374,16 @@ fn a_second_machine_gets_no_threshold_share_without_the_holders_of_its_party() {
         "the check `party-consent` failed for D-TA west",
     );
 
-    // A new party has no holders yet whom its second machine could bypass.
+    // No holder of a new party could be asked about its second machine.
     let other = solo("other");
-    customer.propose_split(&format!(
+    let with_two = format!(
         "--add {section:?} --second private={}",
         customer.section(&other)
-    ));
+    );
+    assert_contains(
+        flat(customer.try_split(&with_two).failed(4)),
+        "a new party joins with one machine",
+    );
 
     // If west's operator claims that its machine is lost, the other parties' holders see that west's are not asked.
     let replaced = [&east, &north, &private];
@@ -574,7 +580,7 @@ fn a_revocation_holds_whoever_was_down_restored_or_added() {
     west.start_authority();
     west.unlock(&[1]);
     assert_eq!(served(&west), ["k1", "k2"]);
-    customer.try_split("--finish").ok();
+    customer.try_split("--finish --yes").ok();
     assert_eq!(served(&west), ["k2"]);
     assert_contains(
         customer.request("revocations --dta west").ok(),
@@ -702,13 +708,9 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         )
     };
 
-    // A script is warned, and a person is asked.
-    let output = customer.try_split("--new");
-    assert_contains(
-        flat(output.failed(6)),
-        "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be down",
-    );
-    let mut terminal = at_a_terminal("--new --restart");
+    // A script must say it, and a person is asked.
+    assert_contains(customer.try_split("--new").failed(2), "--threshold");
+    let mut terminal = at_a_terminal("--new");
     terminal
         .answer("Threshold, 2 to 3: ", "1")
         .expect("not a number in this range");
@@ -731,6 +733,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         dta.sh("dta backup --out split.backup").ok();
     }
     restart(&mut dtas[0]);
+    assert_unanswered(&customer.try_split("--finish"), Question::WipeKeysInUse);
     let mut terminal = at_a_terminal("--finish");
     terminal
         .expect("east: the old key k1 was last used at 2")
@@ -739,7 +742,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         .expect("including k1 at east")
         .answer("Wipe the old keys?", "n")
         .expect("nothing was wiped");
-    assert_eq!((terminal.end().code, served(&dtas[0]).len()), (6, 2));
+    assert_eq!((terminal.end().code, served(&dtas[0]).len()), (4, 2));
     write_private(&customer.path("customer.toml.split"), "{");
     let mut terminal = at_a_terminal("--finish");
     terminal
@@ -781,8 +784,12 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         dta.sh("dta customer rotate acme").ok();
     }
     customer.pin_again(&all, "");
+    let mut terminal = at_a_terminal("--new");
+    terminal
+        .expect("The current threshold is 2")
+        .answer("Threshold, 2 to 3: ", "2");
+    assert_eq!(terminal.end().code, 6);
     let words = customer.propose_split("--new");
-    assert_eq!(customer.journal()["order"]["threshold"], 2);
     customer.join(all[0], &all, &words, &[]).ok();
     let shown = all[0].sh("dta customer join acme --request --out request.txt
         dta answer request.txt --purpose split $KEY1 --out answer.txt 2>&1");
@@ -852,7 +859,7 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
         write_private(&customer.path("serving.toml"), &old());
         customer.all_join(&dtas.each_ref(), &customer.propose_split("--restart"));
         // The first split is timed. Each later one is killed while it makes the parts, or while it finishes.
-        let stages: [&[&str]; 2] = [&[], &["--finish"]];
+        let stages: [&[&str]; 2] = [&[], &["--finish", "--yes"]];
         let killed_in = (number > 0).then_some(usize::from(number % 3 == 0));
         for (stage, flags) in stages.into_iter().enumerate() {
             let begun = Instant::now();

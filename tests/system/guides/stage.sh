@@ -97,6 +97,12 @@ dta() {
       "ceremony admin reset-pin" | "ceremony admin renew") typed=("${room[@]}") ;;
     "reshare "*) typed=(--yes "${room[@]}") ;;
   esac
+  case "$* ${typed[*]}" in
+    "ceremony drill "*--share* | "answer "*"--purpose drill"*) typed+=(--own-copy) ;;
+    "reshare "*--share* | "answer "*"--purpose reshare"*--share*) typed+=($(fingerprints)) ;;
+    "unlock "*) typed+=(--yes) ;;
+    "hsm add add.toml"* | "hsm remove remove.toml"*) rm -f ./*.approval; approve "$3"; typed+=(--approval .) ;;
+  esac
   for argument in "$@" "${typed[@]}"; do
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
     if [ "$argument" = --instance ]; then typed+=(--root "$MACHINE"); fi
@@ -107,6 +113,16 @@ dta() {
     systemctl start dta@east.target
   fi
   command dta "$@" "${typed[@]}"
+}
+
+# The flags for what everybody reads out.
+fingerprints() {
+  local file name member
+  for file in *.holder.pub; do
+    name=${file%%.*} member=words
+    case $name in xena | yves) member=approver_words ;; esac
+    echo "--fingerprint=$name=$(command dta holder inspect "$file" --json | jq -r ".$member" | tr ' ' -)"
+  done
 }
 
 # These people enter an empty room with their keys.

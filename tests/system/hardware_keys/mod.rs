@@ -27,7 +27,8 @@ keys() { printf -- '--holder-key %s.holder --passphrase-file passphrase ' "$@"; 
 plan() { dta ceremony plan --authority sticks --m 2 --hsm-config "$HSM" "$@"; }
 next() { plan --succeeds out/manifest.json "$@" > next.toml; }
 pubs() { printf -- '--holder-pub %s.holder.pub ' "$@"; }
-answer() { dta answer "$1" --purpose reshare --plan next.toml $(keys "$2") --dir "$2" "${@:3}"; }
+answer() { dta answer "$1" --purpose reshare --plan next.toml $(keys "$2") --dir "$2" $([[ $* != *--share* ]] || everybody) "${@:3}"; }
+everybody() { read_out words {dora,erin,otto,tom}.holder.pub; }
 new_key() {
   plugin age-plugin-stick --generate "$1" "$2" > "$1.identity"
   plugin dta holder new "$1" --passphrase-file passphrase --identity-file "$1.identity" \
@@ -176,8 +177,7 @@ fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
         r#"next $(pubs dora erin tom) --domain-m 1 --domain-pub erin.holder.pub
         sed -i '1i some_hold_two = "some people hold shares of two sets"' next.toml"#,
     );
-    let reshare =
-        "dta ceremony reshare next.toml --out new $OLD $(keys erin dora otto) --waive tom";
+    let reshare = "dta ceremony reshare next.toml --out new $OLD $(keys erin dora otto) --waive tom $(everybody)";
 
     assert_contains(
         instance.failed(4, reshare),
@@ -442,7 +442,7 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
     let instance = HardwareKeyFixture::new();
     instance.ok("next $(pubs otto erin)
         dta ceremony reshare next.toml --open --minutes 1440
-        plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto)");
+        plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto) $(everybody)");
     let path = format!("{PLUGINS}:{}", std::env::var("PATH").unwrap());
     let sticks = instance.0.arg("sticks");
     let socket = instance.0.arg("operator.sock");

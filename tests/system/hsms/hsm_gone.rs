@@ -68,10 +68,10 @@ fn an_hsm_that_is_declared_gone_has_no_key_to_destroy_and_the_log_says_who_said_
     } = in_debt("ashes");
 
     // Refused without confirmation, after a typing mistake, and for an HSM that owes nothing.
-    let printed = flat(&dta.operator(&format!("hsm gone {serial:?}")).failed(4));
+    dta.operator(&format!("hsm gone {serial:?}")).failed(2);
+    let printed = flat(&gone(&dta, &serial, "another").failed(4));
     let wanted = format!("you have not confirmed that HSM {serial} is gone");
     assert!(printed.contains(&wanted), "{printed}");
-    gone(&dta, &serial, "another").failed(4);
     let printed = flat(&gone(&dta, "another", "another").failed(4));
     let wanted = "no seal key on HSM another is waiting to be destroyed";
     assert!(printed.contains(wanted), "{printed}");

@@ -130,7 +130,11 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let policy = || dta("customer policy show localhost").ok();
     assert!(policy().contains("permit_window_days = 7"));
     // As if it had been killed between its two changes.
-    fs::write(root.join("policy"), "permit_window_days = 2").unwrap();
+    fs::write(
+        root.join("policy"),
+        "permit_window_days = 2\nrequire_sealed = ['server-share']",
+    )
+    .unwrap();
     dta("customer policy set localhost --file policy").ok();
     accept("east", "request --yes").ok();
     assert!(policy().contains("permit_window_days = 7"));
@@ -303,6 +307,9 @@ fn ask_anew(root: &Path, arguments: &str) {
     .ok();
 }
 
+/// What the acceptance of a login service's request sets, beside its permit window.
+const ALL_ENCRYPTED: &str = "require_sealed = ['client-share', 'time-permit', 'server-share']";
+
 fn set_policy(root: &Path, text: &str) {
     fs::write(root.join("policy"), text).unwrap();
     run_line(root, "customer policy set shop --file policy").ok();
@@ -337,10 +344,7 @@ fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
     fs::write(root.join("signed"), signed).unwrap();
     dta("customer key add shop --signed-by signed").ok();
     // The request changes nothing that is in force, which would otherwise need no question.
-    set_policy(
-        root,
-        "permit_window_days = 7\nrequire_sealed = ['client-share', 'time-permit', 'server-share']",
-    );
+    set_policy(root, &format!("permit_window_days = 7\n{ALL_ENCRYPTED}"));
 
     let unasked = dta("customer accept request");
     assert_eq!(unasked.stdout, "");
@@ -363,7 +367,10 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
     let accept = "customer accept request --name shop";
     ask_anew(root, "https://a.example --customer shop --permit-days 31");
     dta(&format!("{accept} --yes")).ok();
-    set_policy(root, "permit_window_days = 31\nmax_batch = 7");
+    set_policy(
+        root,
+        "permit_window_days = 31\nmax_batch = 7\nrequire_sealed = ['server-share']",
+    );
 
     for (arguments, asked, before) in [
         (
@@ -412,11 +419,11 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
     assert_eq!(granted["require_sealed"].as_array().unwrap().len(), 3);
     assert_eq!(granted["max_batch"], 7);
 
-    // An earlier release kept no copy of the request. A script still gets its answer, and a person is asked.
+    // An earlier release kept no copy of the request. So the operator is asked again.
     fs::remove_file(root.join("etc/dta/east/shop.request")).unwrap();
     let repeated = dta(accept);
     assert!(repeated.stderr.contains("not on record"), "{repeated:?}");
-    assert!(repeated.ok().contains("LOGIN ANSWER"));
+    assert!(repeated.failed(2).contains("pass --yes"));
     let mut asked = attended(root, accept);
     asked.expect("not on record").answer("[y/N] ", "n");
     assert_eq!(asked.end().code, 4);
@@ -445,7 +452,10 @@ fn a_request_that_the_d_ta_would_not_serve_gets_no_answer() {
     dta("customer suspend shop").ok();
     is_refused("shop", "the customer shop is suspended");
     dta("customer resume shop").ok();
-    set_policy(root, "operations = ['client-share', 'server-share']");
+    set_policy(
+        root,
+        &format!("operations = ['client-share', 'server-share']\n{ALL_ENCRYPTED}"),
+    );
     is_refused("shop", "forbids time-permit");
     let shop = json(dta("customer show shop --json"));
     let keyid = shop["signing_keys"][0]["keyid"].as_str().unwrap();

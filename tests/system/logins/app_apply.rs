@@ -3,10 +3,12 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
+use cli_support::confirmation::Question;
 use login_server::verifier::Config;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::common::consent::assert_unanswered;
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::process::wait_for;
 use crate::common::pty::{Pty, PtyOptions};
@@ -61,7 +63,7 @@ fn apply_shows_each_difference_and_undoes_only_what_the_operator_has_agreed_to()
         declined
             .expect(REVIVES)
             .answer(QUESTION, "n")
-            .expect("nothing was applied");
+            .expect("you answered no");
         assert_ne!(declined.end().code, 0);
 
         // Somebody edits the file while the question is open.
@@ -106,9 +108,9 @@ fn apply_shows_each_difference_and_undoes_only_what_the_operator_has_agreed_to()
         .expect("changed wiki");
     assert_eq!(unasked.end().code, 0);
 
-    // A script is warned, and its standard output has only the result.
+    // A script that agrees is warned, and its standard output has only the result.
     let renewed = go_back_to_a_replaced_secret(&instance);
-    let output = instance.run("app apply");
+    let output = instance.run("app apply --yes");
     assert_eq!((output.code, &*output.stdout), (0, "changed wiki\n"));
     assert!(
         output.stderr.contains(REVIVES) && output.stderr.contains("warning: this undoes"),
@@ -168,6 +170,10 @@ fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
     rename("Second");
     instance.write(&file(), &instance.read(&file()).replace("First", "Edited"));
 
+    assert_unanswered(
+        &instance.run(&format!("app add blog {REDIRECT}")),
+        Question::ApplyEdits,
+    );
     let mut adding = at_a_terminal(&instance, &format!("app add blog {REDIRECT}"));
     let question = "Apply these edits? [y/N]";
     adding
@@ -177,7 +183,7 @@ fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
     adding
         .type_line("y")
         .expect(r#"name: "Third" -> "Edited" (undoes"#);
-    adding.answer(question, "n").expect("nothing was applied");
+    adding.answer(question, "n").expect("you answered no");
     assert_ne!(adding.end().code, 0);
     let in_force = instance.json("app list");
     assert_eq!(

@@ -266,7 +266,7 @@ fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
     }
     instance.write(&file, &format!("{asked}backchannel_logout = '{address}'\n"));
     instance.start_verifier();
-    instance.run("app apply").ok();
+    instance.run("app apply --yes").ok();
     let phone = SimulatedPhone::enrol(&instance, "alice", &instance.run("user add alice").ok());
     phone
         .code_flow(&mut TestPortalClient::new(&instance), &secret)

@@ -6,10 +6,12 @@ use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
+use cli_support::confirmation::Question;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::machines::phone;
+use crate::common::consent::assert_unanswered;
 use crate::common::login_instance::{DATABASE, ETC, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::portal_client::TestPortalClient;
@@ -256,7 +258,10 @@ fn on_postgres_logouts_and_revocations_that_fail_are_conditions() {
     instance.assert_clears("logouts-failing");
     instance.start_verifier();
     instance.assert_appears("logouts-given-up", "gave up 1 back-channel logout");
-    assert_ne!(instance.run("login acknowledge").code, 0);
+    assert_unanswered(
+        &instance.run("login acknowledge"),
+        Question::AcknowledgeUndelivered,
+    );
     assert_eq!(
         instance.json("login acknowledge --yes")["undelivered"]["logouts"],
         1

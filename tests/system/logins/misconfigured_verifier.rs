@@ -201,7 +201,7 @@ fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none
     // A command has added it, so no file takes it away unasked.
     assert!(alice.is_still_in());
     assert_eq!(
-        instance.json("app apply")["changed"],
+        instance.json("app apply --yes")["changed"],
         json!(["app", "first"])
     );
     everywhere(&instance, "app", false);

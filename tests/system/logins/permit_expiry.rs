@@ -162,7 +162,10 @@ fn a_verifier_on_postgres_finds_for_itself_whether_a_d_ta_that_answers_gives_per
     }
 
     // An empty stock alone is no failure.
-    set_policy(&instance.dtas[1], "permit_window_days = 7");
+    set_policy(
+        &instance.dtas[1],
+        "permit_window_days = 7\noperations = ['client-share', 'server-share', 'time-permit']",
+    );
     for status in at_both() {
         assert!(has_line(&status.ok(), "state", "ready"));
     }

@@ -4,9 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use cli_support::confirmation::Question;
 use serde_json::{Value, json};
 
 use super::miracl::serve_miracl_clients;
+use crate::common::consent::assert_unanswered;
 use crate::common::login_instance::LoginInstance;
 use crate::common::portal_client::TestPortalClient;
 
@@ -73,12 +75,11 @@ fn a_foreign_user_is_turned_away_at_each_socket_of_the_verifier() {
     }
 }
 
-#[test]
-fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
-    let mut instance = LoginInstance::start();
-    let secret = open_help_desk(&mut instance, "admin_group = 'root'");
+/// Opens a help desk, and returns the access token of its member hedy.
+fn help_desk_token(instance: &mut LoginInstance) -> String {
+    let secret = open_help_desk(instance, "admin_group = 'root'");
     instance.add_enrolled_user("hedy");
-    let mut browser = TestPortalClient::new(&instance);
+    let mut browser = TestPortalClient::new(instance);
     browser.sign_in("hedy");
     let back = browser.get(&format!(
         "/authorize?{CONSOLE}&response_type=code&scope=openid"
@@ -86,7 +87,32 @@ fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
     let (_, code) = back.header("location").unwrap().split_once('?').unwrap();
     let form = format!("{CONSOLE}&client_secret={secret}&grant_type=authorization_code&{code}");
     let tokens = browser.send("POST /token", &[], &form).json();
-    let token = tokens["access_token"].as_str().unwrap();
+    tokens["access_token"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_script_promotes_no_user_whose_address_the_help_desk_gave() {
+    let mut instance = LoginInstance::start();
+    let token = help_desk_token(&mut instance);
+    let user = json!({ "name": "kim", "full_name": "Kim", "email": "kim@example.com" });
+    let add = json!({ "order": { "add": { "user": user, "by_mail": false } } });
+    let answer = post(&instance, None, "console.sock", &token, &add);
+    assert!(answer.ends_with(":200"), "{answer}");
+
+    let before = instance.json("user show kim");
+    let promote = "user set kim --add-group root";
+    assert_unanswered(&instance.run(promote), Question::PromoteUser);
+    assert_eq!(instance.json("user show kim"), before);
+    assert_eq!(
+        instance.json(&format!("{promote} --yes"))["groups"],
+        json!(["root"])
+    );
+}
+
+#[test]
+fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
+    let mut instance = LoginInstance::start();
+    let token = &*help_desk_token(&mut instance);
 
     let claimed = json!({ "group": "staff", "application": "console", "admin_group": "staff" });
     for (token, sent, ending) in [

@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use cli_support::confirmation::Question;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use sql::harness::TestPostgresCluster;
 
 use super::machines::phone;
+use crate::common::consent::assert_unanswered;
 use crate::common::login_instance::{DATABASE, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::phone::SimulatedPhone;
@@ -221,7 +223,10 @@ impl Deployment {
             "{events}"
         );
 
-        assert_ne!(instance.run("login acknowledge").code, 0);
+        assert_unanswered(
+            &instance.run("login acknowledge"),
+            Question::AcknowledgeRollback,
+        );
         assert!(gauge(1));
         assert_eq!(&instance.json("login acknowledge --yes")["rollback"], alarm);
         assert!(gauge(0));

@@ -1,8 +1,10 @@
 //! Somebody else uses the login's signing key.
 
+use cli_support::confirmation::Question;
 use rustix::process::Signal;
 
 use crate::common::clock::FakeClock;
+use crate::common::consent::assert_unanswered;
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::portal_client::TestPortalClient;
@@ -45,7 +47,7 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
 
     let unasked = instance.run("user acknowledge");
     assert_contains(&unasked.stdout, "a client share at one, in entry");
-    assert_contains(unasked.failed(2), "pass --yes");
+    assert_unanswered(&unasked, Question::AcknowledgeRequests);
     instance.run("user acknowledge --yes").ok();
     assert_contains(&instance.monitor_replies("/metrics")[0], &gauge(0));
     assert_contains(
@@ -126,9 +128,9 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
     };
     assert!(bob_logs_in(other.port));
 
-    instance
-        .run(&format!("login change --from {ETC} --root two --yes"))
-        .ok();
+    let copy = format!("login change --from {ETC} --root two");
+    assert_unanswered(&instance.run(&copy), Question::CopyNewKeys);
+    instance.run(&format!("{copy} --yes")).ok();
     assert_contains(instance.run(change).ok(), "The login service has new keys");
     other.servers[0] = None;
     other.start(&instance);

@@ -364,14 +364,14 @@ fn only_a_drilled_recovery_quorum_stands_in_for_the_seal_key_and_the_pin() {
         &format!("--self-signed --domain-pub ../dora.holder.pub {dora}"),
     );
     east.sh(&format!(
-        "dta backup --out drill.backup; dta ceremony drill --backup drill.backup --share ../east-shares/*-east-*.share {}",
+        "dta backup --out drill.backup; dta ceremony drill --own-copy --backup drill.backup --share ../east-shares/*-east-*.share {}",
         east.holder()
     ))
     .ok();
     assert_output_contains(east.findings("kept"), "--kept pin");
 
     east.sh(&format!(
-        "dta ceremony drill --domain --backup drill.backup --out report.json --share ../east-shares/*-dora-*.share {dora}
+        "dta ceremony drill --own-copy --domain --backup drill.backup --out report.json --share ../east-shares/*-dora-*.share {dora}
          dta ceremony drill --record report.json"
     ))
     .ok();

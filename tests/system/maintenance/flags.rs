@@ -193,3 +193,19 @@ fn an_hsm_is_checked_as_the_user_who_will_use_it() {
     east.sh("chown -R nobody var/lib/dta-hsm").ok();
     assert_output_contains(check().ok(), "the library was loaded as nobody");
 }
+
+#[test]
+fn setup_takes_a_single_d_ta_only_with_the_flag() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    restoring::fetch_shares(&east).ok();
+
+    let login = world.machine("login", "login");
+    let setup = format!(
+        "dta setup login --root . --self-signed --customer ../acme/customer.toml --issuer https://localhost:{}",
+        free_port()
+    );
+    assert_output_contains(login.sh(&setup).failed(2), "--single-dta");
+    assert!(!login.root.join("etc").exists());
+    login.sh(&format!("{setup} --single-dta")).ok();
+}

@@ -2,7 +2,10 @@
 
 use std::process::Stdio;
 
+use cli_support::confirmation::Question;
+
 use super::*;
+use crate::common::consent::assert_unanswered;
 use crate::common::pty::{Pty, PtyOptions};
 
 /// The words of the split, as the login's operator reads them out.
@@ -60,9 +63,14 @@ pub(super) fn join_as(
         .exists()
     {
         assert_output_contains(login.sh(change).failed(WAITING), "has been copied off-site");
-        for unasked in ["dta login change --root .", &change.replace(" --yes", "")] {
-            assert_output_contains(login.sh(unasked).failed(2), "pass --yes");
-        }
+        assert_unanswered(
+            &login.sh("dta login change --root ."),
+            Question::FinishSplit,
+        );
+        assert_output_contains(
+            login.sh(&change.replace(" --yes", "")).failed(2),
+            "pass --yes",
+        );
         login.sh("dta backup copied --root .").ok();
     }
     let printed = login.sh(change).ok();
@@ -97,7 +105,7 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     let change = "dta login change ../north.answer --root .";
     let unasked = login.sh(change);
     assert_output_contains(&unasked.stdout, "Any 2 of the D-TAs will be enough");
-    assert_output_contains(unasked.failed(2), "pass --yes");
+    assert_unanswered(&unasked, Question::TrustChangedDtas);
     let change = format!("{change} --yes");
     login.sh("cp -a var/backups/dta-login/login ../before").ok();
     assert_output_contains(

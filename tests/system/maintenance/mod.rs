@@ -4,6 +4,7 @@
 
 mod backing_up;
 mod certificates;
+mod consent;
 mod flags;
 mod forged_logins;
 mod group_growth;

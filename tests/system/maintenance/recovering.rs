@@ -4,7 +4,7 @@ use super::restoring::fetch_shares;
 use super::*;
 use crate::common::pty::{Pty, PtyOptions};
 
-const DOMAIN_HOLDER: &str = "--holder-key ../dee.holder --passphrase-file ../pass";
+pub(super) const DOMAIN_HOLDER: &str = "--holder-key ../dee.holder --passphrase-file ../pass";
 
 /// Runs the command to its end, and has the customer take the new node key and the new log.
 fn recover(east: &mut DeployedMachine, command: &str) {

@@ -962,7 +962,7 @@ fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
 
     // The holder comes later, and nobody runs the restore again.
     east.sh(&format!(
-        "rm ../east.holder.seen*; dta unlock --share ../east-shares/*.share {}",
+        "rm ../east.holder.seen*; dta unlock --yes --share ../east-shares/*.share {}",
         east.holder()
     ))
     .ok();

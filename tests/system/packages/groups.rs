@@ -16,6 +16,7 @@ const DRIVERS: [&str; 2] = [
 ];
 
 const POLICY: &str = "permit_window_days = 3
+operations = [\"client-share\", \"server-share\", \"time-permit\"]
 [rates.server-share]
 per_minute = 1000
 burst = 1000";

@@ -16,7 +16,8 @@ key() { echo --holder-key $1.holder --passphrase-file passphrase; }
 reshare() { (cd desk; dta reshare "$@"); }
 review() { cp desk/east-reshare-${1:-2}.toml reviewed.toml; }
 approve() { for name; do dta ceremony approve reviewed.toml $(key $name) --out desk; done; }
-answer() { dta answer desk/*-request.txt --purpose reshare --plan reviewed.toml --dir taken --out desk/$1.txt "${@:2}"; }
+answer() { dta answer desk/*-request.txt --purpose reshare --plan reviewed.toml --dir taken --out desk/$1.txt $(everybody) "${@:2}"; }
+everybody() { read_out words {dave,erin}.holder.pub; read_out approver_words {xena,yves}.holder.pub; }
 all_answer() { answer one$1 --share $SHARE1 $KEY1; answer three$1 --share $SHARE3 $KEY3; answer dave$1 $(key dave); }
 "#;
 

@@ -78,13 +78,18 @@ fn a_drill_doubts_a_share_beside_its_transcript() {
     ] {
         let words = [command, &["--share", "link.share", "--holder-key", &key]].concat();
         let mut terminal = dta.on_terminal("vt100", &words);
-        terminal.answer(OWN_COPY, "").expect("no share was given");
+        terminal.answer(OWN_COPY, "").expect("you answered no");
         assert_eq!(terminal.end().code, 4);
     }
 
     let machines = dta.sh("dta ceremony drill --share $SHARE1 $KEY1");
     assert_contains(&machines.stderr, "may be the ceremony's copy");
-    assert_contains(machines.ok(), "1 of 2");
+    assert_contains(machines.failed(2), "pass --own-copy");
+    assert_contains(
+        dta.sh("dta ceremony drill --share $SHARE1 $KEY1 --own-copy")
+            .ok(),
+        "1 of 2",
+    );
 
     let own = dta.sh("dta ceremony drill --share stick/*.share $KEY2");
     assert!(!own.stderr.contains("warning"), "{own:?}");

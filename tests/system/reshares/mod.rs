@@ -1,5 +1,6 @@
 //! A D-TA gets other holders.
 
+mod approvers_in_force;
 mod guided;
 mod leftover_shares;
 pub mod remote_reshare;

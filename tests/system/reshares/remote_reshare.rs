@@ -12,6 +12,7 @@ use quorum::{SetKind, ShareCollector};
 use serde_json::{Value, json};
 use state::{SealContext, SealingKey, StateDir, unwrap_k_hsm};
 
+use crate::common::fingerprints::fingerprint_flags;
 use crate::common::process::CommandOutput;
 use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, write_private};
@@ -49,6 +50,8 @@ impl ReshareDriver<'_> {
         arguments.extend(["--holder-key", &key, "--passphrase-file", &passphrase]);
         arguments.extend(["--answer", &answer, "--out", &out]);
         arguments.extend(more);
+        let fingerprints = fingerprint_flags(&self.dta.path("reshare.toml"));
+        arguments.extend(fingerprints.iter().map(String::as_str));
         self.dta.dta(&arguments)
     }
 
@@ -184,22 +187,13 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     let mail: String = answer.lines().map(|line| format!("> {line}\r\n")).collect();
     std::fs::write(dta.path("mail.txt"), format!("Here:\r\n{mail}Bye\r\n")).unwrap();
 
-    // Released scripts name the plan, before the answer or after it.
-    for line in [
-        "reshare.toml --submit old-1.txt",
-        "--submit old-1.txt reshare.toml",
-        "--submit old-1.txt plan-copy",
-    ] {
-        let output = dta.sh(&format!(
-            "cp reshare.toml plan-copy; dta ceremony reshare {line} --json"
-        ));
-        assert_contains(&output.stderr, "warning: PLAN (");
-        assert_contains(&output.stderr, ") is ignored with --submit");
-        let progress: Value = serde_json::from_str(&output.ok()).unwrap();
-        assert!(progress["consented"].is_array(), "{progress}");
-    }
+    let with_plan = dta.sh("dta ceremony reshare reshare.toml --submit old-1.txt");
+    assert_contains(with_plan.failed(2), "cannot be used with");
+    let output = dta.sh("dta ceremony reshare --submit old-1.txt --json");
+    let progress: Value = serde_json::from_str(&output.ok()).unwrap();
+    assert!(progress["consented"].is_array(), "{progress}");
 
-    // An empty file is a bad answer and no plan, and it stops no other answer.
+    // An empty file is a bad answer, and it stops no other answer.
     let output = dta.sh(": >empty; dta ceremony reshare --submit old-2.txt empty mail.txt --json");
     assert_ne!(output.code, 0, "{output:?}");
     assert_contains(&output.stderr, "1 of 3 answers failed");

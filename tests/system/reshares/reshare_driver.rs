@@ -6,6 +6,7 @@ use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, key_path, public_path};
 
 use crate::common::Dta;
+use crate::common::fingerprints::fingerprint_flags;
 use crate::common::process::CommandOutput;
 
 /// A reshare from the holders of `dta` to holder 1 and new holders, `m` of `n`, with everyone present.
@@ -141,6 +142,7 @@ impl<'a> ReshareDriver<'a> {
             self.dta.arg(&self.directory),
         ]);
         arguments.extend(["--socket".to_owned(), self.dta.arg("operator.sock")]);
+        arguments.extend(fingerprint_flags(&self.dta.path("reshare.toml")));
         let mut keys: Vec<PathBuf> = self
             .old
             .iter()

@@ -246,7 +246,7 @@ impl SingleHolderDta {
         let key = key.display().to_string();
         let passphrase = self.dta.arg("passphrase");
         let output = self.dta.dta(&format!(
-            "ceremony drill --domain --backup {backup:?} --json --share {share:?} \
+            "ceremony drill --own-copy --domain --backup {backup:?} --json --share {share:?} \
              --holder-key {key:?} --passphrase-file {passphrase:?}"
         ));
         assert_eq!(output.code, 0, "{what}: {output:?}");

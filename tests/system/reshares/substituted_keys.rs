@@ -8,7 +8,7 @@ use holder::ReviewLine;
 use operator_protocol::armour::ArmourKind;
 use serde_json::Value;
 
-use crate::common::fingerprints::{FINGERPRINT_PROMPT, entry_for};
+use crate::common::fingerprints::{FINGERPRINT_PROMPT, entry_for, fingerprint_flags};
 use crate::common::page_driver::{AnswerTask, NativePageDriver};
 use crate::common::process::CommandOutput;
 use crate::common::shell_commands::assert_contains;
@@ -109,18 +109,22 @@ fn both_tools_refuse_a_false_recipient_and_false_approvers_and_then_take_the_tru
 
     sh(&dta, "plan $(approvers .); approve .; open --approval .").ok();
     assert_contains(
-        sh(&dta, r#"consent --fingerprint "dave=$(member dave words)""#).failed(4),
+        sh(&dta, r#"consent --fingerprint "dave=$(member dave words)""#).failed(2),
         "the fingerprint of xena as an approver, yves as an approver is missing",
+    );
+    let unchecked = flat(&sh(&dta, "consent").failed(2));
+    assert_contains(&unchecked, "the fingerprint of dave as a holder, xena");
+    assert_contains(&unchecked, "pass --fingerprint NAME=WORDS");
+    let in_person =
+        "dta ceremony reshare reshare.toml --out new --share $SHARE1 $KEY1 $(key own/dave)";
+    assert_contains(
+        flat(&sh(&dta, in_person).failed(2)),
+        "the fingerprint of dave as a holder, xena",
     );
     for file in ["consent.txt", "taken", "dave.holder.seen"] {
         assert!(!dta.path(file).exists(), "{file}");
     }
 
-    let unchecked = sh(&dta, "consent 2>&1; rm consent.txt").ok();
-    assert_contains(
-        unchecked,
-        "warning: you are consenting without checking the fingerprint of dave as a holder, xena",
-    );
     let checked = sh(
         &dta,
         &format!(
@@ -226,8 +230,9 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
     assert_contains(shown, "Some names have");
     assert!(!lines.iter().any(|line| is_note(line, "Some names have")));
 
-    let next = "dta ceremony reshare reshare.toml --out new --share $SHARE1 --share $SHARE2 $KEY1 $KEY2 $(key dave) $(key Jörg)
-        plan; open; answer $(key dave) 2>&1";
+    let next = "dta ceremony reshare reshare.toml --out new --share $SHARE1 --share $SHARE2 $KEY1 $KEY2 $(key dave) $(key Jörg) \
+          $(read_out approver_words {xena,yves}.holder.pub)
+        plan $(approvers .); approve .; open --approval .; answer $(key dave) 2>&1";
     assert_contains(
         flat(&sh(&dta, next).ok()),
         "note: The recovery quorum is unchanged: any 1 of Jörg can read ALL",
@@ -310,28 +315,28 @@ fn the_advisory_finds_nothing_at_an_honest_instance() {
     assert_eq!(follow_the_advisory(&dta, &drill), [""; 0]);
 }
 
-/// A script without --fingerprint checks as little as release 0.6.0 did.
+/// The holder takes the fingerprints from the operator, and so checks as little as release 0.6.0 did.
 fn reshare_without_dave(dta: &Dta, plan: &str) {
-    let reshare =
-        "dta ceremony reshare reshare.toml --approval . --out 2 --share $SHARE1 $KEY1 --waive dave";
-    sh(
-        dta,
-        &format!("{plan}; {reshare}; mv reshare.toml plan-2.toml"),
-    )
-    .ok();
+    sh(dta, plan).ok();
+    let fingerprints = fingerprint_flags(&dta.path("reshare.toml")).join(" ");
+    sh(dta, &format!(
+        "dta ceremony reshare reshare.toml --approval . --out 2 --share $SHARE1 $KEY1 --waive dave {fingerprints}
+        mv reshare.toml plan-2.toml"
+    )).ok();
 }
 
 /// Dave consents to a reshare with true keys. Returns his screen in the drill that follows.
 fn reshare_again_and_drill(dta: &Dta) -> String {
     sh(dta, &format!(
         "plan $(approvers .); approve .
-        dta ceremony reshare reshare.toml --approval . --out 3 --share 2/*-2-2-1.share $(key dave) $KEY1 {CONFIRMED_FINGERPRINT_ARGS}
+        for name in xena yves; do dta ceremony approve reshare.toml $(key own/$name) --out own; done
+        dta ceremony reshare reshare.toml --approval . --approval own --out 3 --share 2/*-2-2-1.share $(key dave) $KEY1 {CONFIRMED_FINGERPRINT_ARGS}
         mv reshare.toml plan-3.toml
         dta backup --out east.backup
         dta ceremony drill --minutes 60 --backup east.backup; dta ceremony drill --request drill.txt"
     )).ok();
 
-    let drill = "dta answer drill.txt --purpose drill --share 3/*-dave-*.share $(key dave) --out dave.txt 2>&1
+    let drill = "dta answer drill.txt --purpose drill --own-copy --share 3/*-dave-*.share $(key dave) --out dave.txt 2>&1
         dta ceremony drill --submit dave.txt";
     let shown = flat(&sh(dta, drill).ok());
     assert_contains(&shown, "The drill succeeded");

@@ -113,7 +113,7 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
     let passphrase_file = dta.arg("passphrase");
     let printed = dta
         .operator(&format!(
-            "ceremony drill --backup {file:?} --share {share:?} --holder-key {key:?} \
+            "ceremony drill --own-copy --backup {file:?} --share {share:?} --holder-key {key:?} \
              --passphrase-file {passphrase_file:?}"
         ))
         .failed(6);

@@ -131,3 +131,23 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
     assert_eq!(the_object(&dta)["files"].as_array().unwrap().len(), 3);
     assert_eq!(dta.hsms().len(), 2);
 }
+
+#[test]
+fn json_drops_no_warning_about_a_plan() {
+    let dta = Dta::unlocked("noted");
+    let reshare = "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml >next.toml
+        dta ceremony reshare next.toml --json";
+    let opened = dta.sh(&format!("{reshare} --open"));
+    assert!(
+        opened.stderr.contains("No approvers are named"),
+        "{opened:?}"
+    );
+
+    let people = "--share $SHARE1 --share $SHARE2 $KEY1 $KEY2 $KEY3";
+    let done = dta.sh(&format!(
+        "dta ceremony reshare --abort; {reshare} --out new --without-off-site-backup {people}"
+    ));
+    for warning in ["No approvers are named", "warning: only this machine has"] {
+        assert!(done.stderr.contains(warning), "{done:?}");
+    }
+}

@@ -31,6 +31,12 @@ const NO_CEREMONIES: [&str; 7] = [
 
 const LEAVE: &str = "leave the keyboard. ";
 const PASSPHRASE_FOR: &str = "Passphrase for ";
+/// `approve NAME` puts the approvals of NAME.toml into the directory NAME.
+const APPROVE: &str = "approve() {
+  mkdir $1
+  for name in xena yves; do dta ceremony approve $1.toml --holder-key $name.holder --passphrase-file passphrase --out $1; done
+}
+";
 const QUESTION: &str = "[y/N] ";
 const PRACTISED_SHARE: &str = "[your first copy]: ";
 /// Every prompt, by its beginning or its end.
@@ -314,20 +320,23 @@ impl TurnsFixture {
         let socket = second.socket().display().to_string();
         self.dta
             .sh(&format!(
-                "dta hsm plan --add --hsm-socket {socket} > add.toml"
+                "{APPROVE}dta hsm plan --add --hsm-socket {socket} > add.toml; approve add"
             ))
             .ok();
         self.attend(CeremonyCase {
-            line: &format!("hsm add add.toml --hsm-socket {socket} --out added"),
+            line: &format!("hsm add add.toml --hsm-socket {socket} --out added --approval add"),
             signables: &["VerifiedHsmChange"],
             people: &["alice", "bob"],
             sees: &["east asks for: hsm-add", "add: HSM"],
         });
         let serial = self.dta.hsms()[1]["serial"].clone();
-        self.dta.sh(&format!(
-            "dta hsm plan --remove {serial} > remove.toml; dta hsm remove remove.toml --open --hsm-socket {socket}
+        self.dta
+            .sh(&format!(
+                "{APPROVE}dta hsm plan --remove {serial} > remove.toml; approve remove
+             dta hsm remove remove.toml --open --hsm-socket {socket} --approval remove
              dta hsm remove --request --out hsm.txt"
-        )).ok();
+            ))
+            .ok();
         let mut nobody = self.start("hsm remove remove.toml --out removed");
         nobody.answer("Key file (", "");
         let note = [
@@ -356,11 +365,11 @@ impl TurnsFixture {
     }
 
     fn reshare(&mut self) {
-        self.dta.sh(r#"
-            dta ceremony plan --authority east --hsm-config $HSM --m 2 --succeeds $(dta ceremony reshare --hash) \
+        self.dta.sh(&format!(r#"{APPROVE}
+            dta ceremony plan --authority east --hsm-config $HSM --m 2 --no-approvers --succeeds $(dta ceremony reshare --hash) \
               --holder-pub alice.holder.pub --holder-pub dave.holder.pub > reshare.toml
-            dta ceremony reshare reshare.toml --open; dta ceremony reshare --request --out reshare.txt
-            dta ceremony reshare --abort"#)
+            approve reshare; dta ceremony reshare reshare.toml --open --approval reshare; dta ceremony reshare --request --out reshare.txt
+            dta ceremony reshare --abort"#))
         .ok();
         for (line, people) in [
             (
@@ -368,7 +377,7 @@ impl TurnsFixture {
                 &["alice"][..],
             ),
             (
-                "ceremony reshare reshare.toml --out reshared",
+                "ceremony reshare reshare.toml --out reshared --approval reshare",
                 &["alice", "bob", "dave"],
             ),
         ] {

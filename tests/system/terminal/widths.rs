@@ -71,8 +71,9 @@ fn every_screen_fits_eighty_columns() {
     let hsm = dta.hsm.config_path().display().to_string();
     let serial = dta.hsm.client().token_info().unwrap().serial;
     let people = format!("--share {share:?} --holder-key {key:?}");
-    let drill =
-        format!("ceremony drill --backup one.backup {people} {passphrase} --socket {socket:?}");
+    let drill = format!(
+        "ceremony drill --own-copy --backup one.backup {people} {passphrase} --socket {socket:?}"
+    );
     // Both are refused: the state directory and the token are in use.
     let machine = format!("--backup one.backup --state-dir state --hsm-config {hsm:?}");
     let restore = format!("ceremony restore {machine} --log-is-lost");

@@ -57,7 +57,7 @@ impl StolenFilesFixture {
         let log_key = acme.arg("east.logkey");
         dta.sh(&format!(
             "dta backup --out east.backup
-             dta ceremony drill --backup east.backup {first}; dta ceremony drill {second}
+             dta ceremony drill --own-copy --backup east.backup {first}; dta ceremony drill --own-copy {second}
              dta audit export-key --yes east --out {log_key}"
         ))
         .ok();

@@ -89,6 +89,7 @@ impl OpenHsmChange {
             plan: Hex(*self.approved_change.plan.hash.as_bytes()),
             manifest: Hex(*self.manifest().hash().as_bytes()),
             operator: self.operator,
+            approvers_overridden: self.approved_change.approvers_overridden,
         }
     }
 

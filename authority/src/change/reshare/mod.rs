@@ -368,6 +368,7 @@ fn opened_event(open_reshare: &OpenReshare, operator: OperatorIdentity) -> Audit
         manifest: Hex(*proposal.manifest.hash().as_bytes()),
         set: audit_set(&proposal.manifest.unlock),
         operator,
+        approvers_overridden: open_reshare.approved_change.approvers_overridden,
         powers: Some(Box::new(LoggedPowers {
             approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
             ..LoggedPowers::default()

@@ -106,7 +106,7 @@ pub struct HsmRemoveArgs {
     change: HsmChangeArgs,
     /// Destroy the keys that remain on removed HSMs. Use this when an HSM that was unreachable at its removal is back
     /// online.
-    #[arg(long, conflicts_with_all = ["ModeArgs", "plan"])]
+    #[arg(long, conflicts_with_all = ["ModeArgs", "plan", "minutes", "out", "answer", "approvals", "holder_keys", "passphrase_files"])]
     finish: bool,
     #[command(flatten)]
     off_site: OffSiteArgs,
@@ -115,31 +115,32 @@ pub struct HsmRemoveArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct HsmChangeArgs {
     /// The plan.
+    #[arg(conflicts_with_all = ModeArgs::AFTER_OPENING)]
     plan: Option<PathBuf>,
     #[command(flatten)]
     mode: ModeArgs,
     /// The socket of a `dta hsm` that serves the HSM; the authority must be allowed to use it.
-    #[arg(long, value_name = "SOCKET")]
+    #[arg(long, value_name = "SOCKET", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) hsm_socket: Option<PathBuf>,
     /// With --open: how long the change stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
-    #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440))]
+    #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440), conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     minutes: Option<u16>,
     /// The directory for the ceremony documents; created if missing. With --request: the new file for the request.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", conflicts_with = "remote", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
     answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
-    #[arg(long = "approval", value_name = "FILE|DIR")]
+    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) approvals: Vec<PathBuf>,
     /// A holder's key file; repeat for M current holders. By default the tool prompts each holder in turn at this
     /// terminal.
-    #[arg(long = "holder-key", value_name = "FILE")]
+    #[arg(long = "holder-key", value_name = "FILE", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
     pub(crate) holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
-    #[arg(long = "passphrase-file", value_name = "FILE")]
+    #[arg(long = "passphrase-file", value_name = "FILE", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
     pub(crate) passphrase_files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) socket: OperatorSocketArgs,
@@ -218,7 +219,7 @@ impl HsmChangeArgs {
                 .remedy_is("name the socket of the `dta hsm` that serves the new token"));
         }
 
-        let approvals = approved.approvals().to_vec();
+        let approvals = approved.all_signatures();
         Ok(OperatorOp::HsmOpen {
             plan: text.to_owned(),
             approvals,

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result};
+use cli_support::confirmation::Question;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use cli_support::terminal_io::{self, print_wrapped};
 use operator_protocol::operator::{HsmGoneReply, OperatorOp};
 
 use super::outputs::{print_destroyed, warn_reshare_needed};
@@ -38,10 +39,10 @@ pub struct DeclareHsmGoneArgs {
 
 pub(super) fn run(args: &DeclareHsmGoneArgs) -> Result {
     let typed = match &args.yes {
-        Some(yes) => Some(yes.clone()),
+        Some(yes) => yes.clone(),
         None => confirm_serial(&args.serial)?,
     };
-    if typed.as_deref() != Some(&args.serial) {
+    if typed != args.serial {
         let message = format!("you have not confirmed that HSM {} is gone", args.serial);
         let remedy = "type its serial number when asked, or pass it a second time with --yes";
         return Err(Error::new(ExitKind::Refused, message).remedy_is(remedy));
@@ -98,12 +99,8 @@ fn print_outcome(reply: &HsmGoneReply) {
     }
 }
 
-/// Explains the consequences and asks for the serial number again. `None` if prompting is impossible.
-fn confirm_serial(serial: &str) -> Result<Option<String>> {
-    if !terminal_io::can_ask() {
-        return Ok(None);
-    }
-
+/// Explains the consequences and asks for the serial number again.
+fn confirm_serial(serial: &str) -> Result<String> {
     terminal_io::print_diagnostic(
         "",
         &format!(
@@ -112,9 +109,5 @@ fn confirm_serial(serial: &str) -> Result<Option<String>> {
         ),
     );
 
-    let typed = terminal_io::ask(
-        "Type its serial number to declare it gone: ",
-        RequiredInput::CONSENT,
-    )?;
-    Ok(Some(typed))
+    Question::DeclareHsmGone.ask_for_name("Type its serial number to declare it gone: ")
 }

@@ -48,11 +48,10 @@ pub(super) fn run(change: &HsmChangeCeremony<'_>) -> Result {
     // A file in the way must not show only after the commit.
     ChangeDocumentSet::Hsms.ensure_absent(out, &chain)?;
 
+    print_notices(&plan.notices());
+
     // With `--json`, the screens appear only when prompting, separately from the result.
     let shows_screens = !is_json() || is_interactive;
-    if shows_screens {
-        print_notices(&plan.notices());
-    }
 
     let named = args.holder_keys.len();
     let need = chain.current().unlock.threshold().m();

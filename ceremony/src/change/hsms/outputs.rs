@@ -17,6 +17,8 @@ use crate::change::outputs::update_holder_checkpoints;
 use crate::cli::backup::print_backup_reminder;
 use crate::terminal::screens;
 
+const UNDONE_BY_RESTORE: &str = "restoring an earlier backup would undo this change.";
+
 /// Checks that the documents can be written, has the authority commit, verifies its reply, and writes the documents.
 /// Records the new manifest for every holder key present, so that those holders refuse the previous one from now on.
 pub(super) fn commit(
@@ -48,6 +50,7 @@ pub(super) fn commit(
             "unfinished": retirement.unfinished,
             "files": files,
         }))?;
+        print_backup_reminder(UNDONE_BY_RESTORE);
     } else {
         print_destroyed(&retirement.destroyed);
         println!("Files:");
@@ -58,7 +61,7 @@ pub(super) fn commit(
             print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
         }
 
-        print_backup_reminder("restoring an earlier backup would undo this change.");
+        print_backup_reminder(UNDONE_BY_RESTORE);
         screens::print_fingerprints([
             ("manifest  ", hash.as_bytes()),
             ("transcript", transcript.hash().as_bytes()),

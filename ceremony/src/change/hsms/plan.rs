@@ -8,6 +8,7 @@ use hsm::capability_check::HsmCapabilityReport;
 use hsm::{HsmClient, HsmTimeouts};
 use operator_protocol::plan::{HsmChangeKind, HsmTemplateInput, PlannedHsmToken, hsm_template};
 
+use crate::cli::current_set_plan::inherit_approvers;
 use crate::cli::hsm_check;
 use crate::cli::plan_file::read_public_files;
 
@@ -27,9 +28,10 @@ pub struct HsmPlanArgs {
     #[arg(long, value_name = "SERIAL")]
     remove: Option<String>,
     /// The socket of the `dta hsm` that serves the new token. The token is tested as in `dta hsm check`.
-    #[arg(long, value_name = "SOCKET")]
+    #[arg(long, value_name = "SOCKET", conflicts_with = "remove")]
     hsm_socket: Option<PathBuf>,
-    /// An approver's public file, from `dta holder new`. Pass at least two, or none.
+    /// An approver's public file, from `dta holder new`. Pass at least two. The D-TA's own approvers must
+    /// sign in any case [default: the D-TA's approvers].
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
     #[command(flatten)]
@@ -72,10 +74,13 @@ pub(super) fn run(args: &HsmPlanArgs) -> Result {
         token: &token,
         approvers: &read_public_files(&args.approvers)?,
     });
-    let text = text.map_err(|error| {
+    let mut text = text.map_err(|error| {
         let remedy = error.remedy();
         Error::new(ExitKind::Usage, error).with_remedy(remedy)
     })?;
+    if args.approvers.is_empty() {
+        inherit_approvers(&mut text, args.socket.instance()?.as_ref(), &chain);
+    }
 
     print!("{text}");
     Ok(())

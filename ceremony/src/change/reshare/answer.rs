@@ -104,7 +104,7 @@ impl ReshareResponder {
         let unconfirmed = proposed.role_of(vetted, args.waived)?;
 
         // The operator wrote the plan, and could have put another key under a new holder's name.
-        let mut part = confirm_fingerprints(unconfirmed, args.turn(), args.fingerprints)?;
+        let mut part = confirm_fingerprints(unconfirmed, args.turn(), args.fingerprints, &[])?;
 
         // The authority can encrypt the new share only after this answer has brought the one-time key.
         if part.supplies_one_time_key {

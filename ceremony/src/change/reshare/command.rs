@@ -47,10 +47,12 @@ use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
  ceremony reshare --show\n  dta ceremony reshare --commit --out reshare/\n\
  \n\
  The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \
- prints it."
+ prints it.",
+    mut_args = ReshareHolderArgs::only_with_holders
 )]
 pub struct ReshareArgs {
     /// The plan.
+    #[arg(conflicts_with_all = ModeArgs::AFTER_OPENING)]
     plan: Option<PathBuf>,
     #[command(flatten)]
     mode: ModeArgs,
@@ -64,14 +66,14 @@ pub struct ReshareArgs {
     pub(crate) minutes: Option<u16>,
     /// The directory for the new shares and the ceremony documents; created if missing. With --request: the new file
     /// for the request.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
     answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
-    #[arg(long = "approval", value_name = "FILE|DIR")]
+    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) approvals: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) off_site: OffSiteArgs,
@@ -121,10 +123,32 @@ pub(crate) struct ReshareHolderArgs {
     #[arg(long = "waive", value_name = "NAME")]
     pub(crate) waived: Vec<String>,
     /// For non-interactive consent: the six-word fingerprint that a new holder or an approver has read out; repeat for
-    /// each. Without this flag, a non-interactive run does not verify these people's keys. At a terminal, the tool
-    /// prompts for the fingerprints.
+    /// each. At a terminal, the tool prompts for the fingerprints.
     #[arg(long = "fingerprint", alias = "heard", value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_files")]
     pub(crate) heard: Vec<(String, String)>,
+}
+
+impl ReshareHolderArgs {
+    /// Refuses these flags in the steps in which no holder takes a turn. `dta reshare` has the flags, but not the steps.
+    fn only_with_holders(flag: clap::Arg) -> clap::Arg {
+        let own = [
+            "shares",
+            "pages",
+            "pin_files",
+            "holder_keys",
+            "passphrase_files",
+            "new_pin_files",
+            "onto",
+            "paper_readbacks",
+            "waived",
+            "heard",
+        ];
+        if own.contains(&flag.get_id().as_str()) {
+            flag.conflicts_with_all(ModeArgs::WITHOUT_HOLDERS)
+        } else {
+            flag
+        }
+    }
 }
 
 pub(crate) fn run(args: ReshareArgs) -> Result {
@@ -186,7 +210,7 @@ impl ReshareArgs {
     ) -> Result<OperatorOp> {
         Ok(OperatorOp::ReshareOpen {
             plan: text.to_owned(),
-            approvals: read_approvals(&self.approvals, plan)?.approvals().to_vec(),
+            approvals: read_approvals(&self.approvals, plan)?.all_signatures(),
             minutes,
         })
     }

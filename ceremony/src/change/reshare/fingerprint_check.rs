@@ -16,10 +16,14 @@ const FINGERPRINT: RequiredInput = RequiredInput {
 };
 
 /// Gets and checks the fingerprints that this holder's consent needs. `flags` are the values of `--fingerprint`.
+///
+/// `named` are the holders whose own key files the script has passed. A key file says whose key it is as well as a
+/// fingerprint on the same command line does.
 pub(super) fn confirm_fingerprints<'a>(
     part: UnconfirmedReshareRole<'a>,
     turn: HolderTurn,
     flags: &[(String, String)],
+    named: &[ClaimedKeyOwner],
 ) -> Result<ReshareRole<'a>> {
     // A key that is in force needs no confirmation. But a fingerprint that contradicts it shows that an earlier reshare
     // was tampered with.
@@ -38,13 +42,14 @@ pub(super) fn confirm_fingerprints<'a>(
         eprint_lines(&screens::rows(&part.instructions()))?;
         eprint_wrapped("The first four letters of each word are enough. To cancel, type no.")?;
         people.iter().map(ask_fingerprint).collect::<Result<_>>()?
-    } else if flags.is_empty() {
-        warn_unconfirmed(people);
-        return Ok(part.skip_confirmation());
     } else {
-        let passed = people
-            .iter()
-            .filter_map(|person| check_flags(person, flags));
+        let passed = people.iter().filter_map(|person| {
+            let by_key_file = || {
+                let own = named.iter().find(|own| *own == person)?;
+                Some(person.confirm_fingerprint(&own.fingerprint()))
+            };
+            check_flags(person, flags).or_else(by_key_file)
+        });
         passed.collect::<Result<_>>()?
     };
 
@@ -88,19 +93,4 @@ fn check_flags(
         .filter(|(name, _)| name.trim().parse().is_ok_and(is_wanted))
         .map(|(_, words)| person.confirm_fingerprint(words))
         .reduce(Result::or)
-}
-
-fn warn_unconfirmed(people: &[ClaimedKeyOwner]) {
-    // A rehearsal has made these keys itself.
-    if terminal_io::is_rehearsal() {
-        return;
-    }
-
-    let people = Vec::from_iter(people.iter().map(ClaimedKeyOwner::to_string));
-    let text = format!(
-        "you are consenting without checking the fingerprint of {}, whose keys the operator could replace; \
-         pass --fingerprint NAME=WORDS for each",
-        people.join(", ")
-    );
-    terminal_io::print_diagnostic("warning: ", &text);
 }

@@ -13,6 +13,7 @@ use base::{Error, ExitKind, Result};
 use cli_support::operator_client::manifest_chain;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{EchoOffGuard, print_diagnostic, print_wrapped};
+use holder::key_fingerprint::ClaimedKeyOwner;
 use holder::reshare::{
     EARLIER_ONE_TIME_KEY_WARNING, ProposedReshare, ReshareRole, verify_reshare_session,
 };
@@ -59,7 +60,10 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let start = InPersonStart::find(args, &text, opening)?;
     let before = start.progress();
     if before.is_some() && args.minutes.is_some() {
-        cli_support::ignored_args::warn("--minutes", "for a reshare that is open already");
+        return Err(cli_support::ignored_args::error(
+            "--minutes",
+            "for a reshare that is open already",
+        ));
     }
 
     let chain = manifest_chain(&args.socket)?;
@@ -79,9 +83,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         args.off_site.release_kept_keys(&args.socket)?;
     }
 
-    if args.shows_screens() {
-        print_notices(&plan.notices());
-    }
+    print_notices(&plan.notices());
 
     let copies = ShareCopySettings::read(args.people.copy_options(), &plan, args.is_interactive())?;
     let opener = before.map_or(ReshareOpener::ThisCommand, |_| {
@@ -125,6 +127,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
             keyboard: SharedKeyboard::default(),
             copies,
             out,
+            named: queue.key_owners(),
             key_files: Vec::new(),
             consents_due: consents,
             unreported: slots,
@@ -197,6 +200,7 @@ pub(super) fn add_answers(
         keyboard: SharedKeyboard::default(),
         copies,
         out: args.out()?,
+        named: queue.key_owners(),
         key_files: Vec::new(),
         consents_due: 0,
         unreported: request
@@ -287,6 +291,8 @@ pub(super) struct InPersonReshare<'a> {
     pub(super) keyboard: SharedKeyboard,
     copies: ShareCopySettings,
     out: &'a Path,
+    /// The holders whose key files a script has passed.
+    named: Vec<ClaimedKeyOwner>,
     /// The key files of the holders who have had a turn.
     key_files: Vec<PathBuf>,
     /// How many old holders are still expected to consent here.
@@ -392,8 +398,12 @@ impl InPersonReshare<'_> {
         let unconfirmed = self.proposed.role_of(vetted, &waived)?;
 
         // The operator wrote the plan, and could have put another key under a new holder's name.
-        let mut part =
-            confirm_fingerprints(unconfirmed, self.args.turn(), &self.args.people.heard)?;
+        let mut part = confirm_fingerprints(
+            unconfirmed,
+            self.args.turn(),
+            &self.args.people.heard,
+            &self.named,
+        )?;
         part.new_slots
             .retain(|(kind, holder)| self.is_pending(*kind, holder));
         part.supplies_one_time_key &= !part.new_slots.is_empty();
@@ -491,12 +501,11 @@ impl InPersonReshare<'_> {
             if takes_one && agreed.key().public().recipient.is_hardware() {
                 print_wrapped("", "Plug in your hardware key.");
             }
-        } else if self.args.shows_screens()
-            && self
-                .progress
-                .one_time_keys
-                .iter()
-                .any(|came| came == name.as_str())
+        } else if self
+            .progress
+            .one_time_keys
+            .iter()
+            .any(|came| came == name.as_str())
         {
             print_wrapped(
                 "note: ",

@@ -132,6 +132,9 @@ fn announce(
     let transcript = reply.papers.transcript.hash();
 
     if is_json() {
+        if off_site.without_off_site_backup {
+            warn_no_backup_yet(before, chain);
+        }
         return print_json(&json!({
             "authority_id": chain.authority_id(),
             "manifest_hash": hash,

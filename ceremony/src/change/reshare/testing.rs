@@ -206,6 +206,7 @@ pub(crate) fn open_session_at(
         purpose,
         checkpoint: None,
         note: None,
+        restored_from: None,
         binary: [1; 32],
         config: [2; 32],
         created,

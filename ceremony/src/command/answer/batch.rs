@@ -235,7 +235,9 @@ impl<'a> AnswerBatch<'a> {
         if purpose == SessionPurpose::Drill
             && earlier.iter().all(|one| one.request.purpose() != purpose)
         {
-            self.args.holder_files().ensure_own_copies()?;
+            self.args
+                .holder_files()
+                .ensure_own_copies(self.args.own_copy)?;
         }
         Ok(PrecheckedRequest { file, request, out })
     }

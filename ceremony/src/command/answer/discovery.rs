@@ -161,7 +161,7 @@ fn ask_for_share(
         if answer == NO_SHARE {
             return Ok(None);
         }
-        if is_drill && !may_drill(answer.as_ref(), HolderTurn::AtTerminal)? {
+        if is_drill && !may_drill(answer.as_ref())? {
             terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
         } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
             return Ok(Some(share));

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base::error::usage;
 use base::{Error, ExitKind, Result, files};
+use cli_support::ignored_args;
 use cli_support::output::is_json;
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput};
 use holder::RequestToHolder;
@@ -78,6 +79,10 @@ pub struct AnswerArgs {
     /// for each --paper.
     #[arg(long, value_name = "FILE")]
     pin_file: Vec<PathBuf>,
+    /// Confirm that a share beside a ceremony's transcript is the holder's own copy, which is the one that a drill must
+    /// test.
+    #[arg(long)]
+    own_copy: bool,
     /// Use this checkpoint file, which records the authority's last known state, instead of the one next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
@@ -102,8 +107,7 @@ pub struct AnswerArgs {
     #[arg(long, value_name = "NAME", help_heading = RESHARE)]
     waive: Vec<String>,
     /// For non-interactive consent: the six-word fingerprint that a new holder or an approver has read out; repeat for
-    /// each. Without this flag, a non-interactive run does not verify these people's keys. At a terminal, the tool
-    /// prompts for the fingerprints.
+    /// each. At a terminal, the tool prompts for the fingerprints.
     #[arg(long = "fingerprint", alias = "heard", value_name = "NAME=WORDS", value_parser = parse_name_and_fingerprint, requires = "passphrase_file", help_heading = RESHARE)]
     heard: Vec<(String, String)>,
 }
@@ -118,7 +122,9 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
 
     let read = |file: &PathBuf| RequestToHolder::parse(&read_text(file)?);
     let mut requests = Vec::from_iter(args.requests.iter().map(read));
-    args.warn_of_ignored(&Vec::from_iter(requests.iter().flatten()));
+    if requests.iter().all(Result::is_ok) {
+        args.ensure_all_used(&Vec::from_iter(requests.iter().flatten()))?;
+    }
     let is_guided = discovery::is_needed(&args, &Vec::from_iter(requests.iter().flatten()));
     let _quiet = is_guided.then(EchoOffGuard::begin);
 
@@ -168,21 +174,23 @@ impl AnswerArgs {
         Ok(())
     }
 
-    /// Warns of the flags that none of the `requests` has a use for.
-    fn warn_of_ignored(&self, requests: &[&RequestToHolder]) {
-        let Some(first) = requests.first() else {
-            return;
-        };
+    /// Refuses the flags that none of the `requests` has a use for.
+    fn ensure_all_used(&self, requests: &[&RequestToHolder]) -> Result {
         let mode = match requests {
-            [_] => format!("for a request whose purpose is {}", first.purpose()),
+            [only] => format!("for a request whose purpose is {}", only.purpose()),
             _ => "for these requests".to_owned(),
         };
+
+        let has_drill = requests
+            .iter()
+            .any(|it| it.purpose() == SessionPurpose::Drill);
+        ignored_args::ensure_absent(&[("--own-copy", self.own_copy && !has_drill)], &mode)?;
 
         let has_reshare = requests
             .iter()
             .any(|it| matches!(it, RequestToHolder::Reshare(_)));
         if has_reshare {
-            return;
+            return Ok(());
         }
         let has_hsms = requests
             .iter()
@@ -203,7 +211,7 @@ impl AnswerArgs {
             ("--waive", !self.waive.is_empty()),
             ("--fingerprint", !self.heard.is_empty()),
         ];
-        cli_support::ignored_args::warn_if_given(&arguments, &mode);
+        ignored_args::ensure_absent(&arguments, &mode)
     }
 
     /// The checks that come before any prompt for a file or a passphrase.
@@ -231,7 +239,7 @@ impl AnswerArgs {
         // An operator must not pass off an unlock or a reshare as a drill.
         confirm_purpose(request, self.purpose.first().copied())?;
         if purpose == SessionPurpose::Drill {
-            self.holder_files().ensure_own_copies()?;
+            self.holder_files().ensure_own_copies(self.own_copy)?;
         }
         Ok(())
     }

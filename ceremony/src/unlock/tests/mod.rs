@@ -259,6 +259,7 @@ fn a_node_that_is_not_in_the_manifest_cannot_open_a_session() {
         purpose: SessionPurpose::Unlock,
         checkpoint: None,
         note: None,
+        restored_from: None,
         binary: [1; 32],
         config: [2; 32],
         created: wall_time(0),

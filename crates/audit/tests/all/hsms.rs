@@ -42,6 +42,7 @@ fn the_steps_of_a_change_of_hsms_are_the_pinned_events_and_read_back() {
             plan: Hex([0x5a; 32]),
             manifest: Hex([0x3b; 32]),
             operator: 1000.into(),
+            approvers_overridden: false,
         },
         AuditEvent::HsmChangeSigned {
             session: session(),

@@ -333,6 +333,7 @@ fn a_confirmation_that_was_replaced_or_is_for_another_set_makes_no_holder() {
         manifest: Hex([3; 32]),
         set: set(2),
         operator: 0.into(),
+        approvers_overridden: false,
         powers: None,
     };
     let reshared = AuditEvent::Reshared {

@@ -28,6 +28,7 @@ fn every_event() -> Vec<AuditEvent> {
             manifest: Hex([0x3b; 32]),
             set: set(),
             operator: 1000.into(),
+            approvers_overridden: false,
             powers: None,
         },
         AuditEvent::ReshareConsent {

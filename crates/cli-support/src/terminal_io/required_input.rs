@@ -51,11 +51,6 @@ impl RequiredInput {
         what: "a holder's consent",
         remedy: "pass --passphrase-file, or run this command in a terminal",
     };
-    /// The name of a key to give up permanently, typed again as confirmation.
-    pub const KEY_NAME_CONFIRMATION: Self = Self {
-        what: "confirmation of the key's name",
-        remedy: "pass --yes KEY, or run this command in a terminal",
-    };
     /// An answer to a hardware key's plugin.
     pub const PLUGIN: Self = Self {
         what: "an answer to the age plugin",

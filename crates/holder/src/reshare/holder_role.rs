@@ -271,19 +271,12 @@ impl<'a> UnconfirmedReshareRole<'a> {
         let missing = Vec::from_iter(missing.map(ClaimedKeyOwner::to_string));
 
         if !missing.is_empty() {
-            return Err(refused(format!(
-                "the fingerprint of {} is missing",
-                missing.join(", ")
-            )));
+            return Err(Error::new(
+                ExitKind::Usage,
+                format!("the fingerprint of {} is missing", missing.join(", ")),
+            ));
         }
         Ok(self.role)
-    }
-
-    /// The role of a script that passes no fingerprints, and so trusts the plan. The page is built without this.
-    #[cfg(unix)]
-    #[must_use]
-    pub fn skip_confirmation(self) -> ReshareRole<'a> {
-        self.role
     }
 }
 

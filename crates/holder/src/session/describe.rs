@@ -106,6 +106,14 @@ impl VerifiedSession<'_> {
     pub fn notes(&self) -> Vec<String> {
         let session = self.session();
         let mut notes = Vec::from_iter(self.foreign_recipient.map(|entry| entry.to_string()));
+
+        if let Some(made) = session.restored_from {
+            notes.push(format!(
+                "This machine was RESTORED from a backup of {made}. The unlock gives it the HSM, and the D-TA's \
+                 other machines stop working. Answer only if you know that they are shut down for good."
+            ));
+        }
+
         match self.comparison {
             ManifestComparison::First => notes.push(NO_CHECKPOINT_WARNING.to_owned()),
             ManifestComparison::Newer => notes.push(format!(

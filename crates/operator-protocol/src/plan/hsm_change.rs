@@ -99,6 +99,10 @@ impl Approvable for HsmChangePlan {
     fn approval(&self) -> Option<&ApprovalPlan> {
         self.approval.as_ref()
     }
+
+    fn is_change(&self) -> bool {
+        true
+    }
 }
 
 /// Reads the HSM change plan `text`.

@@ -91,6 +91,9 @@ pub trait Approvable {
 
     /// Who must sign the plan before it is carried out. `None` if it needs no approval.
     fn approval(&self) -> Option<&ApprovalPlan>;
+
+    /// Whether this changes an existing D-TA. That D-TA's approvers must then sign too, even if the plan omits them.
+    fn is_change(&self) -> bool;
 }
 
 impl Approvable for CeremonyPlan {
@@ -104,6 +107,10 @@ impl Approvable for CeremonyPlan {
 
     fn approval(&self) -> Option<&ApprovalPlan> {
         self.approval.as_ref()
+    }
+
+    fn is_change(&self) -> bool {
+        self.succeeds.is_some()
     }
 }
 
@@ -126,6 +133,13 @@ impl Approvable for AnyPlan {
         match self {
             Self::Ceremony(plan) => plan.approval(),
             Self::Hsm(plan) => plan.approval(),
+        }
+    }
+
+    fn is_change(&self) -> bool {
+        match self {
+            Self::Ceremony(plan) => plan.is_change(),
+            Self::Hsm(plan) => plan.is_change(),
         }
     }
 }
@@ -182,10 +196,18 @@ pub struct ApprovalPlan {
 }
 
 impl ApprovalPlan {
+    /// The approver who has this key.
+    #[must_use]
+    pub fn approver_with(&self, key: HolderKey) -> Option<&Approver> {
+        self.approvers
+            .iter()
+            .find(|approver| approver.sign_key == key)
+    }
+
     /// An approver whose key is one of these holders' keys. `None` if the plan allows holders to approve.
     #[must_use]
     pub fn approver_among(&self, mut keys: impl Iterator<Item = HolderKey>) -> Option<&HolderName> {
-        let both = keys.find_map(|key| self.approvers.iter().find(|a| a.sign_key == key))?;
+        let both = keys.find_map(|key| self.approver_with(key))?;
         (!self.holders_approve).then_some(&both.name)
     }
 }
@@ -401,7 +423,7 @@ fn approvers_notice(
     match approval {
         None if succeeds.is_some() => Some(
             "No approvers are named: the operator is trusted to run the reviewed plan. Any approvers in \
-             the previous plan can no longer approve this plan or customers' additional keys."
+             the previous plan can no longer approve later plans or customers' additional keys."
                 .to_owned(),
         ),
         None => Some(

@@ -170,6 +170,9 @@ pub struct SessionDocument {
     /// The checkpoint as a signed note (c2sp.org/tlog-checkpoint), which a holder can keep as evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// For the first unlock of a restored machine: when its backup was made. A tool that cannot show this refuses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<Timestamp>,
     /// SHA-256 of the running program, as it reports itself.
     pub binary: Hex<32>,
     /// SHA-256 of its configuration, as it reports itself.

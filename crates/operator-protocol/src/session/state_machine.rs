@@ -40,6 +40,8 @@ pub struct SessionParams<'a> {
     pub checkpoint: Option<SessionLogCheckpoint>,
     /// The checkpoint's signed note.
     pub note: Option<String>,
+    /// When the backup was made, if this session unlocks a restored machine.
+    pub restored_from: Option<Timestamp>,
     /// SHA-256 of the running program.
     pub binary: [u8; 32],
     /// SHA-256 of its configuration.
@@ -403,6 +405,7 @@ fn build_document<E: std::error::Error>(
         hpke_key,
         checkpoint: params.checkpoint,
         note: params.note.clone(),
+        restored_from: params.restored_from,
         binary: Hex(params.binary),
         config: Hex(params.config),
         created: params.created,

@@ -120,15 +120,19 @@ fn a_new_node_key_counts_as_a_new_machine() {
 }
 
 #[test]
-fn a_new_party_may_join_with_two_machines() {
-    let mut fixture = SplitFixture::new();
-    complete(&mut fixture, WITH_WEST2, &[EAST, NORTH]);
-    assert!(fixture.can_serve(&[EAST, WEST2]));
-
+fn a_new_party_joins_with_one_machine() {
     let replaced = [(EAST, 1), (NORTH, 2), (WEST2, 3), (PRIVATE, 3)];
-    let mut fixture = group_of_three();
-    complete(&mut fixture, &replaced, &[EAST, NORTH]);
-    assert!(fixture.can_serve(&[EAST, PRIVATE]));
+    for (mut fixture, members) in [
+        (SplitFixture::new(), WITH_WEST2),
+        (group_of_three(), &replaced),
+    ] {
+        let request = SplitRoundRequest::first_round(fixture.order(2, members, &[EAST, NORTH]));
+        for dealer in [EAST, NORTH] {
+            let refusal = fixture.dtas[dealer].ask(&request).unwrap_err();
+            assert_eq!(refusal.check, "new-party", "{refusal}");
+            assert!(fixture.dtas[dealer].pending.offered().is_none());
+        }
+    }
 }
 
 #[test]

@@ -345,6 +345,15 @@ impl AnomalyDetector {
                     field("split")
                 ),
             ),
+            ReshareOpened | HsmChangeOpened if fields.contains_key("approvers_overridden") => {
+                report(
+                    "powerful-act",
+                    format!(
+                        "all holders signed plan {} in place of the approvers",
+                        field("plan")
+                    ),
+                )
+            }
             LogKeyExported => {
                 report(
                     "powerful-act",

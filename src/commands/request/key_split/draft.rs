@@ -7,7 +7,6 @@ use base::error::{ErrorContext, failed, refused, usage};
 use base::plural::{pluralise, pluralise_with};
 use base::time::unix_seconds;
 use base::{Hex, Result};
-use cli_support::confirmation::is_interactive;
 use cli_support::terminal_io::{self, RequiredInput};
 use client::config::{DtaPins, KeyPin};
 use client::{
@@ -259,7 +258,7 @@ impl SplitDraft {
         })
     }
 
-    /// The threshold of a first split without `--threshold`. A person is asked, and a script keeps the current one.
+    /// The threshold of a first split without `--threshold`. If there is a choice, a person is asked.
     fn choose_threshold(&self, offers: &[DtaCapabilities]) -> Result<u8> {
         let parties = self
             .numbers
@@ -273,15 +272,6 @@ impl SplitDraft {
             .map_or(all, |before| before.clamp(MIN_THRESHOLD, parties));
 
         if parties <= MIN_THRESHOLD {
-            return Ok(current);
-        }
-        if !is_interactive() {
-            let note = format!(
-                "without --threshold, the new group needs {current} of its {parties} parties, so {} may be down. \
-                 To choose a different threshold, run this again with --threshold and --restart",
-                parties.saturating_sub(current)
-            );
-            terminal_io::print_diagnostic("warning: ", &note);
             return Ok(current);
         }
 
@@ -420,9 +410,12 @@ impl SplitDraft {
                 self.old.dtas.iter().all(|dta| {
                     change.remove.contains(&dta.name) || self.number_of(&dta.name) != party
                 });
-            // A new party cannot deal. The dealers' holders see that nobody has confirmed its machines.
+            // A new party cannot deal, so none of its holders would sign.
             if is_new_party {
-                continue;
+                return Err(refused(format!(
+                    "the check `new-party` failed for D-TA {name}: a new party joins with one machine"
+                ))
+                .remedy_is("leave out --second, and add that machine in a later split, which the party's holders sign"));
             }
             if dealers.iter().all(|(_, number)| *number != party) {
                 return Err(refused(format!(

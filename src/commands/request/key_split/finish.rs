@@ -4,7 +4,7 @@
 use base::error::{conflict, refused};
 use base::time::unix_seconds;
 use base::{Result, json};
-use cli_support::confirmation::is_interactive;
+use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io;
 use client::{Client, Config};
 use futures_util::future::join_all;
@@ -102,7 +102,7 @@ impl UnfinishedSplit {
             args.print_progress(&one.describe());
         }
         if wiped.iter().any(WipedKey::is_in_use) {
-            confirm_wipe(&wiped)?;
+            confirm_wipe(&wiped, args.yes)?;
         }
 
         coordinator.finish(&self.readies).await?;
@@ -127,11 +127,11 @@ impl WipedKey {
     }
 }
 
-fn confirm_wipe(wiped: &[WipedKey]) -> Result {
+fn confirm_wipe(wiped: &[WipedKey], is_given: bool) -> Result {
     let warning = "an old key was used recently, so some of your servers may still have the old configuration. Such a server \
         stops working once the key split is finished";
     terminal_io::print_diagnostic("warning: ", warning);
-    if is_interactive() {
+    if !is_given {
         // The lines above are on standard output, which may be a file.
         let keys = wiped
             .iter()
@@ -143,11 +143,11 @@ fn confirm_wipe(wiped: &[WipedKey]) -> Result {
         );
     }
 
-    match !is_interactive() || terminal_io::ask_yes("Wipe the old keys?")? {
-        true => Ok(()),
-        false => Err(conflict("the split is not finished, and nothing was wiped")
-            .remedy_is("deploy the new configuration file to all your servers, reload them, and run this again")),
-    }
+    confirm(
+        is_given,
+        Question::WipeKeysInUse,
+        "nothing was wiped; deploy the new configuration file to all your servers, reload them, and run this again",
+    )
 }
 
 /// The order and the readies of the split whose threshold shares these members pin. Any one member may supply the

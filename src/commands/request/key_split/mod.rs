@@ -57,10 +57,13 @@ pub(crate) struct SplitArgs {
     /// Begin a new split, even if the last one is under way or not finished.
     #[arg(long)]
     restart: bool,
-    /// Have every member wipe its keys from before the last split. The old configuration then stops working. At a
-    /// terminal, it asks first if one of those keys was used in the last 24 hours.
+    /// Have every member wipe its keys from before the last split. The old configuration then stops working. It
+    /// asks first if one of those keys was used in the last 24 hours.
     #[arg(long, conflicts_with_all = ["GroupChangeArgs", "new", "server_share", "restart"])]
     finish: bool,
+    /// With --finish, wipe the old keys without asking, even if they are in use.
+    #[arg(long, requires = "finish", conflicts_with_all = ["GroupChangeArgs", "new", "server_share", "restart"])]
+    yes: bool,
     /// Sync the revocations even if there are more than 25,000.
     #[arg(long)]
     force: bool,
@@ -73,7 +76,7 @@ pub(crate) struct SplitArgs {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 struct GroupChangeArgs {
     /// How many parties are needed, at least 2. That many parties together can impersonate your users [default: the
-    /// current threshold; a first split asks at a terminal].
+    /// current threshold; a first split of three or more parties asks].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
     /// Add a party to the group. The file contains the D-TA's answer from `dta customer accept`, or its `[[dta]]`

@@ -161,7 +161,7 @@ impl ChangeScenario {
             }
             ScenarioEvent::FinishSplit => {
                 self.west().sh("dta backup").ok();
-                format!("dta backup; cd ../{name}; dta request accept-log --dta east --yes; dta request split --finish --no-wait")
+                format!("dta backup; cd ../{name}; dta request accept-log --dta east --yes; dta request split --finish --yes --no-wait")
             }
             ScenarioEvent::Renew => "dta certificate install --root . --self-signed --force".to_owned(),
         };

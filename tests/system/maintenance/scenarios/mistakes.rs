@@ -159,7 +159,7 @@ impl LossScenario {
 
         for name in self.quorum() {
             let unlock = format!(
-                "rm -f ../{name}.holder.seen*; dta unlock --no-wait {}",
+                "rm -f ../{name}.holder.seen*; dta unlock --yes --no-wait {}",
                 brought_by(name)
             );
             spare.sh(&unlock).ok();

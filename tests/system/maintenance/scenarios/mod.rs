@@ -207,7 +207,7 @@ impl LossScenario {
 
     fn unlock(&self) {
         for name in self.quorum() {
-            self.run(&format!("dta unlock --no-wait {}", brought_by(name)));
+            self.run(&format!("dta unlock --yes --no-wait {}", brought_by(name)));
         }
     }
 

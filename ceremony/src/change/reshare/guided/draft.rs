@@ -39,7 +39,7 @@ pub(super) struct HolderChangeArgs {
     /// Replace the approvers: the public key file of one of them; repeat for each, also for those who stay.
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
-    /// Name no approvers in the plan.
+    /// Name no approvers in the plan. The current ones must approve that.
     #[arg(long, conflicts_with = "approvers")]
     no_approvers: bool,
     /// The plan of the latest ceremony, which lists the approvers [default: the instance's copy, or one in this directory].

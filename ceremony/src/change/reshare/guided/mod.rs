@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use base::error::{conflict, error_chain};
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
-use cli_support::confirmation::{confirm, is_interactive};
+use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain, problem_error};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
@@ -192,10 +192,10 @@ impl GuidedReshare {
 
         let text = self.change.draft(&self.steps.socket, &self.chain)?;
         self.check_with_authority(&text)?;
-        if self.change.is_empty() && self.can_ask() {
+        if self.change.is_empty() {
             confirm(
-                false,
-                "You have named no change. Give the same holders new shares?",
+                self.yes,
+                Question::ReshareUnchanged,
                 "nothing was changed; `dta reshare --help` shows how to replace a holder",
             )?;
         }
@@ -264,7 +264,7 @@ impl GuidedReshare {
         self.steps.off_site.release_kept_keys(&self.steps.socket)?;
         let opening = OperatorOp::ReshareOpen {
             plan: file.text.clone(),
-            approvals: approved.approvals().to_vec(),
+            approvals: approved.all_signatures(),
             minutes: Some(MAX_OPEN_MINUTES),
         };
         let open = InPersonStart::New(Box::new(opening)).open(&self.steps, &file.text)?;
@@ -326,7 +326,10 @@ impl GuidedReshare {
             }
         }
         if !people.waived.is_empty() {
-            cli_support::ignored_args::warn("--waive", "unless holders consent at this machine");
+            return Err(cli_support::ignored_args::error(
+                "--waive",
+                "unless holders consent at this machine",
+            ));
         }
         Ok(false)
     }
@@ -336,7 +339,7 @@ impl GuidedReshare {
         next_steps::print_ready(open);
         confirm(
             self.yes,
-            "Commit the reshare? The old shares then stop working.",
+            Question::CommitReshare,
             &format!(
                 "nothing was changed; run `{0}` to be asked again, or `{0} --cancel` to give the reshare up",
                 self.command

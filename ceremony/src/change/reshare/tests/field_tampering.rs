@@ -584,16 +584,16 @@ impl<'a> ReshareAttempt<'a> {
 
         let vetted = verify_reshare_session(proposed.request, key, share.as_ref(), &seen, now())?;
         let unheard = proposed.role_of(vetted, waived)?;
-        let role = if self.types_fingerprints {
-            let hear = |person: &ClaimedKeyOwner| {
-                person.confirm_fingerprint(&people.voice_of(person)).ok()
+        // A careless holder takes the fingerprints from the operator's plan.
+        let hear = |person: &ClaimedKeyOwner| {
+            let words = match self.types_fingerprints {
+                true => people.voice_of(person),
+                false => person.fingerprint(),
             };
-            let confirmed_fingerprints =
-                Vec::from_iter(unheard.to_confirm().iter().filter_map(hear));
-            unheard.confirm(&confirmed_fingerprints)?
-        } else {
-            unheard.skip_confirmation()
+            person.confirm_fingerprint(&words).ok()
         };
+        let confirmed_fingerprints = Vec::from_iter(unheard.to_confirm().iter().filter_map(hear));
+        let role = unheard.confirm(&confirmed_fingerprints)?;
 
         let agreed = HolderAgreement::ask(key, &role, |lines, _| -> Result {
             let is_read = |line: &&ReviewLine| {
@@ -653,6 +653,7 @@ fn session_with_a_log(dealt: &DtaWithHolders, time: Instant) -> QuorumSession {
             root: Hex([4; 32]),
         }),
         note: Some("a note".to_owned()),
+        restored_from: None,
         binary: [1; 32],
         config: [2; 32],
         created: now(),
