@@ -314,6 +314,7 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
         ("ceremony reshare plan.toml --remote r", "--instance east"),
         ("ceremony reshare plan.toml --out new", "--answer a"),
         ("hsm add --show", "--minutes 5"),
+        ("hsm remove --show", "--without-off-site-backup"),
         ("hsm add --commit --out new", "--hsm-socket s"),
         ("hsm add plan.toml --remote r", "--out new"),
         ("hsm remove --finish", "--approval a"),

@@ -121,6 +121,10 @@ impl ModeArgs {
     pub(super) const WITHOUT_HOLDERS: [&str; 8] = [
         "open", "request", "submit", "show", "commit", "papers", "abort", "hash",
     ];
+    /// The steps that need no off-site backup.
+    pub(super) const WITHOUT_BACKUP: [&str; 7] = [
+        "request", "remote", "submit", "show", "papers", "abort", "hash",
+    ];
     /// The steps that write no file.
     pub(super) const WITHOUT_FILES: [&str; 5] = ["open", "submit", "show", "abort", "hash"];
 }

@@ -76,6 +76,8 @@ pub(crate) struct CeremonyPlanner<'a> {
 pub(crate) struct RecoveryTarget<'a> {
     pub(crate) backup: &'a Path,
     pub(crate) chain: &'a ManifestChain,
+    /// Whether `--no-approvers` is given.
+    pub(crate) drops_approvers: bool,
 }
 
 impl CeremonyPlanner<'_> {
@@ -247,12 +249,13 @@ impl CeremonyPlanner<'_> {
         };
 
         let mut approvers = self.args.approvers.clone();
+        let is_open = approvers.is_empty() && !self.recovery.is_some_and(|it| it.drops_approvers);
         let kept = match self.recovery {
-            Some(recovery) if approvers.is_empty() => self.approvers_to_keep(recovery.chain)?,
+            Some(recovery) if is_open => self.approvers_to_keep(recovery.chain)?,
             _ => None,
         };
 
-        if self.is_interactive() && approvers.is_empty() && kept.is_none() {
+        if self.is_interactive() && is_open && kept.is_none() {
             print_wrapped(
                 "",
                 "Approvers sign the plan to confirm its holders. Name at least two, or none.",
@@ -270,7 +273,7 @@ impl CeremonyPlanner<'_> {
         Ok(text.into_bytes())
     }
 
-    /// Asks whether a recovery keeps the approvers of the last plan. Enter never drops them.
+    /// A recovery keeps the approvers of the last plan, unless a person says otherwise.
     fn approvers_to_keep(&self, chain: &ManifestChain) -> Result<Option<ApprovalPlan>> {
         let mut last = current_set_plan::find(self.instance, chain);
         if last.is_none() && self.is_interactive() {
@@ -281,15 +284,6 @@ impl CeremonyPlanner<'_> {
         };
         let names = Vec::from_iter(approval.approvers.iter().map(|it| it.name.as_str())).join(", ");
 
-        // A script that names no approvers does not expect to wait for approvals.
-        if !self.is_interactive() {
-            let warning = format!(
-                "these approvers lose that role, because --approver-pub is missing: {names}"
-            );
-            terminal_io::print_diagnostic("warning: ", &warning);
-            return Ok(None);
-        }
-
         print_wrapped(
             "",
             &format!(
@@ -297,8 +291,8 @@ impl CeremonyPlanner<'_> {
                 approval.m
             ),
         );
-        let are_replaced =
-            terminal_io::ask_yes("Name other approvers, or none? Enter keeps these.")?;
+        let are_replaced = self.is_interactive()
+            && terminal_io::ask_yes("Name other approvers, or none? Enter keeps these.")?;
         Ok((!are_replaced).then_some(approval))
     }
 
@@ -309,7 +303,7 @@ impl CeremonyPlanner<'_> {
 
     fn recovery_plan_command(
         &self,
-        RecoveryTarget { backup, chain }: RecoveryTarget<'_>,
+        RecoveryTarget { backup, chain, .. }: RecoveryTarget<'_>,
     ) -> Result<DtaSubprocess> {
         let manifest = chain.current();
         let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());

@@ -123,9 +123,12 @@ pub(super) struct RecoveryArgs {
     #[arg(long)]
     pub(super) m: Option<u8>,
     /// The public key file of an approver, who signs the plan first. Repeat for each approver; at least two are
-    /// required.
+    /// required [default: the approvers of the last plan].
     #[arg(long = "approver-pub", value_name = "FILE")]
     pub(super) approvers: Vec<PathBuf>,
+    /// Name no approvers in the plan.
+    #[arg(long, conflicts_with_all = ["approvers", "approvals", "check"])]
+    pub(super) no_approvers: bool,
     /// An approval, or a directory of them; repeat for several [default: this directory].
     #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(super) approvals: Vec<PathBuf>,

@@ -70,6 +70,7 @@ impl DtaRestore<'_> {
             recovery: Some(RecoveryTarget {
                 backup: &self.restore.source.state,
                 chain: self.backup.chain(),
+                drops_approvers: flags.no_approvers,
             }),
         };
 

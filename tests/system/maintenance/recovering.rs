@@ -195,6 +195,21 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
     };
     keep(begin("../east/var/backups/dta/east"));
 
+    // A script keeps them too, unless it says otherwise.
+    for (name, flag, count) in [("keeping", "", 3), ("dropping", "--no-approvers", 0)] {
+        let scripted = world.machine(name, "east");
+        let output = scripted.sh(&format!(
+            "dta restore ../east/var/backups/dta/east --root . --new-hsm --without-pins --yes {flag} \
+               --tls-key ../east/etc/dta/east/tls.key"
+        ));
+        let plan = fs::read_to_string(scripted.root.join("east-recovery-2.toml")).unwrap();
+        assert_eq!(
+            plan.matches("[[approval.approvers]]").count(),
+            count,
+            "{output:?}"
+        );
+    }
+
     // A single file has no plan, like the folder of an earlier release.
     spare
         .sh("rm east-recovery-2.toml etc/dta/east/epoch-1.plan etc/dta/east/restoring")

@@ -99,7 +99,8 @@ pub struct HsmAddArgs {
  To destroy the keys left on an HSM that was unreachable:\n  dta hsm remove --finish --hsm-socket \
  /run/dta/hsm2.sock\n\
  \n\
- `dta hsm plan --remove SERIAL` writes the plan."
+ `dta hsm plan --remove SERIAL` writes the plan.",
+    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP))
 )]
 pub struct HsmRemoveArgs {
     #[command(flatten)]

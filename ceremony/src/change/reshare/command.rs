@@ -48,7 +48,8 @@ use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
  \n\
  The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \
  prints it.",
-    mut_args = ReshareHolderArgs::only_with_holders
+    mut_args = ReshareHolderArgs::only_with_holders,
+    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP))
 )]
 pub struct ReshareArgs {
     /// The plan.
