@@ -46,7 +46,8 @@ pub(crate) fn check_pin(share: &str, words: &[&str]) -> HostResult {
             None => verify_answer(verifier, words)?,
         };
 
-        let is_right = verifier.finish(pending, &v) == LoginVerdict::Accepted;
+        // `verify_answer` has checked the proof, before the host counted the attempt.
+        let is_right = verifier.finish_unproven(pending, &v) == LoginVerdict::Accepted;
         Ok(vec![u8::from(is_right)].into())
     })
 }

@@ -102,7 +102,7 @@ fn server_login<C: Curve>(
         bencher.iter(|| {
             let claim = mpin::IdentityClaim::without_permit(Suite::Ro, black_box(identity));
             let pending = verifier.open_with(&claim, today, u, challenge());
-            pending.map(|pending| verifier.finish(pending, &v))
+            pending.map(|pending| verifier.finish_unproven(pending, &v))
         });
     });
 }

@@ -19,9 +19,9 @@
 //! exactly when the guess is her PIN, and a wrong guess counts against him, not her.
 //!
 //! So a device proves that `U` is a multiple of its own base. Only one `V` then passes, and Bob can compute it from his
-//! own key, so the verdict tells him nothing. Call [`PendingLogin::check_proof`] before [`MpinVerifier::finish`].
-//! [`MpinVerifier::one_pass`] checks the proof itself. A server that admits devices without a proof must limit their wrong
-//! PINs for each person, not only for each device.
+//! own key, so the verdict tells him nothing. [`MpinVerifier::finish`] and [`MpinVerifier::one_pass`] check that
+//! proof. A server that admits devices without a proof must limit their wrong PINs for each person, not only for each
+//! device.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -124,17 +124,30 @@ impl<C: Curve> MpinVerifier<C> {
         })
     }
 
-    /// Takes the third message of a two-pass login and decides it. Call [`PendingLogin::check_proof`] first.
-    /// A challenge is good for one answer:
+    /// Takes the third message of a two-pass login and decides it. A login without a valid proof of `x` is refused, as
+    /// by [`PendingLogin::check_proof`]. A challenge is good for one answer:
     ///
     /// ```compile_fail,E0382
-    /// # use mpin::{server::{PendingLogin, MpinVerifier}, LoginPoint};
-    /// # fn guess(verifier: MpinVerifier, pending: PendingLogin, v: [LoginPoint; 2]) {
-    /// let _first = verifier.finish(pending, &v[0]);
-    /// let _second = verifier.finish(pending, &v[1]); // `pending` was moved
+    /// # use mpin::{server::{PendingLogin, MpinVerifier}, KnowledgeProof, LoginPoint};
+    /// # fn guess(verifier: MpinVerifier, pending: PendingLogin, v: [LoginPoint; 2], proof: KnowledgeProof) {
+    /// let _first = verifier.finish(pending, &v[0], &proof, b"login");
+    /// let _second = verifier.finish(pending, &v[1], &proof, b"login"); // `pending` was moved
     /// # }
     /// ```
-    pub fn finish(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> LoginVerdict {
+    pub fn finish(
+        &self,
+        pending: PendingLogin<C>,
+        v: &LoginPoint<C>,
+        proof: &KnowledgeProof<C>,
+        login: &[u8],
+    ) -> Result<LoginVerdict, LoginError> {
+        pending.check_proof(proof, login)?;
+        Ok(self.finish_unproven(pending, v))
+    }
+
+    /// As [`MpinVerifier::finish`], without the proof of `x`. Each call may test a guess at another user's PIN, unless
+    /// the caller has had [`PendingLogin::check_proof`] accept the login.
+    pub fn finish_unproven(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> LoginVerdict {
         self.decide(
             &pending.base,
             &pending.u,
@@ -144,7 +157,7 @@ impl<C: Curve> MpinVerifier<C> {
     }
 
     /// Finishes a login for a device that has multiplied its share by its own secret. The device's identity must commit
-    /// to `key`.
+    /// to `key`. MIRACL's client sends no proof of `x`, so each call may test a guess at another user's PIN.
     pub fn finish_for(
         &self,
         pending: PendingLogin<C>,

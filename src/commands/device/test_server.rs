@@ -151,7 +151,9 @@ impl TestServer {
             None => {}
         }
 
-        let outcome = self.verifier.finish(pending, &parse_point("v", &answer.v)?);
+        let outcome = self
+            .verifier
+            .finish_unproven(pending, &parse_point("v", &answer.v)?);
         lines.send(match outcome {
             LoginVerdict::Accepted => &TestServerReply::Accepted,
             LoginVerdict::BadPin => &TestServerReply::BadPin,

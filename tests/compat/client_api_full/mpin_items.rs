@@ -385,6 +385,7 @@ fn verifier() {
     let _ = <Verifier>::open_with;
     let _ = <Verifier>::finish;
     let _ = <Verifier>::finish_for;
+    let _ = <Verifier>::finish_unproven;
     let _ = <Verifier>::one_pass;
     let _ = <Verifier>::one_pass_unproven;
 }

@@ -48,7 +48,7 @@ fn decide<C: Curve>(
     let v = LoginPoint::from_compressed(said.v).ok()?;
     let y = ChallengeScalar::from_be_bytes(said.y).ok()?;
     let pending = verifier.open_with(&claim, Day::new(TODAY), u, y).ok()?;
-    Some(verifier.finish(pending, &v))
+    Some(verifier.finish_unproven(pending, &v))
 }
 
 fuzz_target!(|input: &[u8]| {

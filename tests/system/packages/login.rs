@@ -50,10 +50,9 @@ pub(super) fn verdict(verifier: &MpinVerifier, login: &Value) -> LoginVerdict {
     let pending = verifier.open_with(&claim, day, point("u"), y).unwrap();
 
     let proof = KnowledgeProof::from_bytes(&bytes("proof")).unwrap();
-    pending
-        .check_proof(&proof, text("login").as_bytes())
-        .unwrap();
-    verifier.finish(pending, &point("v"))
+    verifier
+        .finish(pending, &point("v"), &proof, text("login").as_bytes())
+        .unwrap()
 }
 
 /// The name that each package stores for the customer's master keys.

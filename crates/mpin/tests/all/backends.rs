@@ -199,7 +199,7 @@ fn login_across<D: Curve, S: Curve>(
         .unwrap();
     let y = ChallengeScalar::<D>::from_be_bytes(&pending.challenge().to_be_bytes()).unwrap();
     let v = login.respond(&y).unwrap().to_compressed();
-    let outcome = verifier.finish(pending, &LoginPoint::from_compressed(&v).unwrap());
+    let outcome = verifier.finish_unproven(pending, &LoginPoint::from_compressed(&v).unwrap());
     (u, v, outcome)
 }
 

@@ -57,7 +57,7 @@ fn a_borrowed_try_tests_a_pin_unless_the_proof_is_checked<C: Curve>() {
                 &pass.respond(pending.challenge()).unwrap(),
                 &C::g1_neg(&key),
             );
-            assert_eq!(verifier.finish(pending, &v), verdict, "{suite}");
+            assert_eq!(verifier.finish_unproven(pending, &v), verdict, "{suite}");
         }
     }
 }

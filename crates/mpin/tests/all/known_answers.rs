@@ -193,7 +193,7 @@ fn check_milagro_record<C: Curve>(record: &MilagroVector) {
         other => panic!("AuthResult {other} of {test}"),
     };
     assert_eq!(
-        verifier.finish(pending, &v),
+        verifier.finish_unproven(pending, &v),
         expected,
         "AuthResult of {test}"
     );
@@ -270,7 +270,7 @@ fn milagro_permits_open_a_login<C: Curve>() {
         let pending = verifier.open(device.claim(), day, *login.u()).unwrap();
         let v = login.respond(pending.challenge()).unwrap();
         assert_eq!(
-            verifier.finish(pending, &v),
+            verifier.finish_unproven(pending, &v),
             LoginVerdict::Accepted,
             "record {}",
             record.test

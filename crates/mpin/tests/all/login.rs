@@ -253,7 +253,7 @@ fn challenges_and_first_messages_are_fresh<C: Curve>() {
     );
     // An answer to one challenge does not answer the other.
     let v = first.respond(one.challenge()).unwrap();
-    assert_eq!(verifier.finish(other, &v), LoginVerdict::BadPin);
+    assert_eq!(verifier.finish_unproven(other, &v), LoginVerdict::BadPin);
 }
 
 fn token_and_pin_give_the_share_back<C: Curve>() {

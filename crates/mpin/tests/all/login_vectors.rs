@@ -72,15 +72,16 @@ fn decide<C: Curve>(record: &LoginVector) -> Result<&'static str, DecodeError> {
         opened => opened.unwrap(),
     };
 
-    let proof = KnowledgeProof::<C>::from_bytes(&unhex(&record.proof));
-    let context = unhex(&record.context);
-    if !proof.is_ok_and(|proof| pending.check_proof(&proof, &context).is_ok()) {
+    let Ok(proof) = KnowledgeProof::<C>::from_bytes(&unhex(&record.proof)) else {
         return Ok("bad-proof");
-    }
+    };
 
-    Ok(match verifier.finish(pending, &v) {
-        LoginVerdict::Accepted => "accepted",
-        LoginVerdict::BadPin => "bad-pin",
+    let context = unhex(&record.context);
+    Ok(match verifier.finish(pending, &v, &proof, &context) {
+        Ok(LoginVerdict::Accepted) => "accepted",
+        Ok(LoginVerdict::BadPin) => "bad-pin",
+        Err(LoginError::BadProof) => "bad-proof",
+        Err(other) => panic!("{other}"),
     })
 }
 

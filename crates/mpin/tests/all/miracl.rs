@@ -187,7 +187,11 @@ fn a_miracl_device_logs_in_to_our_server() {
             let pending = verifier
                 .open_with(&claim, Day::new(0), point(&u), y)
                 .unwrap();
-            assert_eq!(verifier.finish(pending, &point(&v)), expected, "{suite}");
+            assert_eq!(
+                verifier.finish_unproven(pending, &point(&v)),
+                expected,
+                "{suite}"
+            );
         }
     }
 }

@@ -58,8 +58,9 @@ impl CountedPinAnswer {
     /// Computes the pairing. `settings` are those under which the attempt was counted.
     pub fn test_pin(self, settings: &LoginSettings) -> TestedPinAnswer {
         let master = settings.masters().find(|master| master.id == self.master);
+        // `count_answer` has checked the proof of `x`, so that a wrong one costs no attempt.
         let verdict = master.map_or(Verdict::BadPin, |master| {
-            master.verifier.finish(self.opened, &self.v)
+            master.verifier.finish_unproven(self.opened, &self.v)
         });
         TestedPinAnswer {
             paired: self.spent.with_verdict(verdict),

@@ -127,7 +127,7 @@ pub fn two_pass<C: Curve>(
     let pending = verifier.open(device.claim(), today(), u)?;
     let y = ChallengeScalar::from_be_bytes(&pending.challenge().to_be_bytes()).unwrap();
     let v = login.respond(&y).unwrap();
-    Ok(verifier.finish(
+    Ok(verifier.finish_unproven(
         pending,
         &LoginPoint::from_compressed(&v.to_compressed()).unwrap(),
     ))
