@@ -7,6 +7,9 @@ use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 
 use crate::text::parse_toml;
 
+/// A key with one of these in its name takes a secret's hash or its file. People paste the secret itself by mistake.
+const SECRET_KEY_WORDS: [&str; 3] = ["secret", "password", "pin_file"];
+
 /// Why a text is not a configuration. The caller words it, and names the file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConfigParseError {
@@ -38,20 +41,49 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ConfigParseError> {
         return Err(ConfigParseError::unknown(key, field_names::<T>()));
     }
 
-    toml::from_str(text).map_err(|error| match parse_unknown_name_error(error.message()) {
-        Some((value, known)) if is_about_a_value(&error, value, &table) => {
+    toml::from_str(text).map_err(|error| explain(&error, text, &table))
+}
+
+fn explain(error: &toml::de::Error, text: &str, table: &toml::Table) -> ConfigParseError {
+    match parse_unknown_name_error(error.message()) {
+        Some((value, known)) if is_about_a_value(error, value, table) => {
             let hint =
                 suggest(value, &known).map(|suggestion| format!("; did you mean `{suggestion}`?"));
-            let message = error
-                .to_string()
-                .replace("unknown variant", "unknown value");
-            ConfigParseError::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
+            let message = describe(error, text).replace("unknown variant", "unknown value");
+            ConfigParseError::Invalid(message + &hint.unwrap_or_default())
         }
         Some((key, known)) => ConfigParseError::unknown(key, &known),
         // A passphrase that begins with `#` parses as an empty table. The full error would quote it.
         None if table.is_empty() => ConfigParseError::Invalid(error.message().to_owned()),
-        None => ConfigParseError::Invalid(error.to_string().trim_end().to_owned()),
-    })
+        None => ConfigParseError::Invalid(describe(error, text)),
+    }
+}
+
+/// The parser's message, which quotes the wrong line. If that line may hold a secret, only its number and its key.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    let start = error.span().map_or(0, |span| span.start);
+    let number = text
+        .bytes()
+        .take(start)
+        .filter(|byte| *byte == b'\n')
+        .count();
+    let line = text.lines().nth(number).unwrap_or_default();
+
+    let mut before_values = line.split('=').rev().skip(1);
+    let may_hold_secret =
+        before_values.any(|key| SECRET_KEY_WORDS.iter().any(|word| key.contains(word)));
+    if !may_hold_secret {
+        return error.to_string().trim_end().to_owned();
+    }
+
+    // Serde quotes a value too, before it says what it has expected.
+    let message = error.message();
+    let reason = match message.rfind(", expected ") {
+        Some(at) if message.starts_with("invalid ") => &message[at + 2..],
+        _ => message,
+    };
+    let key = line.split('=').next().unwrap_or_default().trim();
+    format!("line {}, `{key}`: {reason}", number + 1)
 }
 
 /// Serde calls an enum's name a variant, whether it stands as a key or as a value.

@@ -123,3 +123,41 @@ fn a_port_without_access_control_stays_on_loopback() {
         assert!(read(open).unwrap_err().starts_with("expected a loopback"));
     }
 }
+
+#[test]
+fn a_line_that_may_hold_a_secret_is_not_quoted() {
+    #[derive(Debug, serde::Deserialize)]
+    #[expect(dead_code, reason = "only the errors count")]
+    struct Secrets {
+        secret_sha256: Option<base::Hash>,
+        pin_file: Option<PathBuf>,
+        app: Option<Box<Secrets>>,
+        hours: Option<u32>,
+    }
+
+    let refusal = |line: &str| {
+        let parsed = parse::<Secrets>(&format!("# first\n{line}"), Path::new("sample.toml"));
+        parsed.unwrap_err().to_string()
+    };
+    for (line, expected) in [
+        ("secret_sha256 = 'x470913'", "`secret_sha256`: expected 64"),
+        (
+            "secret_sha256 = 470913",
+            "`secret_sha256`: expected a string",
+        ),
+        ("pin_file = 470913", "`pin_file`: expected"),
+        ("app = { secret_sha256 = 'x470913' }", "`app`: expected 64"),
+        (
+            "app = { hours = '', pin_file = '470913' }",
+            "`app`: expected",
+        ),
+    ] {
+        let message = refusal(line);
+        assert!(
+            message.contains(&format!("line 2, {expected}")),
+            "{message}"
+        );
+        assert!(!message.contains("470913"), "{message}");
+    }
+    assert!(refusal("hours = 'many'").contains("hours = 'many'"));
+}
