@@ -164,6 +164,7 @@ function readPins(table, directory) {
       endpoint,
       tls: tlsOptions(endpoint.host, ca),
       authority: String(table.authority).toLowerCase(),
+      customer: /** @type {string | undefined} */ (table.customer),
       nodeKeys: [first, ...more],
       keys: Object.entries(table.keys ?? {}).map(([version, key]) =>
         within(`keys.${version}`, () => readMasterKey(version, key)),

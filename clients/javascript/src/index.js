@@ -149,6 +149,14 @@ export class Client {
    */
   async loginServer(store, { key, otherKeys = [], wait = true, fetchShare = true } = {}) {
     if (!Array.isArray(otherKeys)) throw new TypeError("otherKeys: expected a list, such as ['k1']");
+    // A public server share would give away the PIN of every stolen device token.
+    for (const { customer } of this.#config.dtas) {
+      if (customer?.endsWith('-machines')) {
+        const what = `the customer ${customer} is for machine credentials, so its server share is public`;
+        throw new ConfigError(`${what}; register a separate customer for people`);
+      }
+    }
+
     const keys = [key, ...otherKeys].map((which) => this.#loginKey(which));
     const server = new LoginServer(store, {
       keys,

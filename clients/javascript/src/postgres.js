@@ -2,6 +2,8 @@
 //
 // Each call is one transaction on the store's own connections, so no rollback by the site can refund an attempt. The
 // Python package uses the same table.
+import { isIPv4 } from 'node:net';
+
 import { reason } from './errors.js';
 import { StoreError } from './store-check.js';
 
@@ -10,6 +12,7 @@ import { StoreError } from './store-check.js';
 /** How long a call waits for a connection, a lock or a statement, in milliseconds. */
 const TIMEOUT = 10_000;
 const CONNECTIONS = 4;
+const TLS_ADVICE = 'a remote server must prove its name, so add ?sslrootcert=FILE to the URL, or choose another sslmode there';
 
 // These settings end with the transaction, so they hold behind a pooler too. A stricter isolation level would refuse
 // increments that overlap. A `synchronous_commit` that waits for a standby stays as it is.
@@ -26,6 +29,7 @@ export class PostgresStore {
   #name;
   #table;
   #hasTable = false;
+  #isTlsImplied;
 
   /**
    * @param {{Pool: new (settings: any) => any}} pg The module `pg`. A package that npm has linked could not import yours.
@@ -46,8 +50,11 @@ export class PostgresStore {
 
     this.#name = table;
     this.#table = `"${table}"`;
+    // Whoever poses as the server learns the password, and can sign in as any user. By default, pg uses no TLS.
+    this.#isTlsImplied = impliesTls(url.trim());
     this.#pool = new pg.Pool({
       connectionString: url.trim(),
+      ...(this.#isTlsImplied && { ssl: { rejectUnauthorized: true } }),
       max: CONNECTIONS,
       connectionTimeoutMillis: TIMEOUT,
       query_timeout: TIMEOUT,
@@ -159,7 +166,8 @@ export class PostgresStore {
     } catch (error) {
       connection?.release(true);
       // The driver's error may hold the URL, and its details may quote a row.
-      throw new StoreError(`PostgreSQL, table ${this.#name}: ${reason(error)}`);
+      const advice = this.#isTlsImplied && /SSL|certificate/.test(reason(error)) ? `; ${TLS_ADVICE}` : '';
+      throw new StoreError(`PostgreSQL, table ${this.#name}: ${reason(error)}${advice}`);
     }
   }
 
@@ -180,4 +188,16 @@ export class PostgresStore {
       }
     }
   }
+}
+
+/**
+ * Whether nobody has chosen an `sslmode`, and the server is behind neither a Unix socket nor loopback.
+ * @param {string} url
+ */
+function impliesTls(url) {
+  const [, written = '', query = ''] = /\/\/(?:[^@]*@)?(\[[^\]]*\]|[^:/?#]*)[^?#]*([^#]*)/.exec(url) ?? [];
+  const given = Object.fromEntries(new URLSearchParams(query));
+  const host = given.host || written || process.env.PGHOST || 'localhost';
+  const isLocal = /^(\/|%2f|localhost$|\[?::1\]?$)/i.test(host) || (isIPv4(host) && host.startsWith('127.'));
+  return !(given.sslmode || process.env.PGSSLMODE || isLocal);
 }

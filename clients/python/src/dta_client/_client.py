@@ -135,6 +135,14 @@ class Client:
         """
         if isinstance(other_keys, str):
             raise TypeError('other_keys: expected a list, such as ["k1"]')
+        # A public server share would give away the PIN of every stolen device token.
+        for pins in self._config.dtas:
+            if pins.customer and pins.customer.endswith("-machines"):
+                raise ConfigError(
+                    f"the customer {pins.customer} is for machine credentials, so its server share is public; "
+                    "register a separate customer for people"
+                )
+
         keys = [self._login_key(which) for which in [key, *other_keys]]
         server = LoginServer(store, Issuer(keys, partial(self._limits, key), self.revoke))
 

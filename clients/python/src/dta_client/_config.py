@@ -70,6 +70,7 @@ class Pins:
     authority: str
     node_keys: list[_keys.PublicKey]
     keys: dict[str, MasterKey]
+    customer: str | None
 
 
 @dataclass(frozen=True)
@@ -177,7 +178,7 @@ def _pins(table: Any, directory: Path) -> Pins:
         with _within("ca_file"):
             roots = _tls.Roots((directory / table["ca_file"]).read_bytes() if "ca_file" in table else None)
         keys = {version: _master_key(version, key) for version, key in table.get("keys", {}).items()}
-        return Pins(name, endpoint, roots, table["authority"].lower(), node_keys, keys)
+        return Pins(name, endpoint, roots, table["authority"].lower(), node_keys, keys, table.get("customer"))
 
 
 def _endpoint(url: str) -> Endpoint:

@@ -4,13 +4,14 @@ Each call is one transaction on the store's own connection, so no rollback by th
 JavaScript package uses the same table.
 """
 
+import ipaddress
 import os
 import re
 import selectors
 import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from typing import Any
 
@@ -18,6 +19,10 @@ from ._store_check import StoreError
 
 # How long a call waits for a connection, a lock or a statement, in seconds.
 _TIMEOUT = 10
+
+_TLS_ADVICE = (
+    "a remote server must prove its name, so add ?sslrootcert=FILE to the URL, or choose another sslmode there"
+)
 
 # These settings end with the transaction, so they hold behind a pooler too. A stricter isolation level would refuse
 # increments that overlap. A `synchronous_commit` that waits for a standby stays as it is.
@@ -140,11 +145,14 @@ class SqliteStore(_SqlStore):
 
         # Each call opens the file, because a connection must not be carried into a forked process.
         try:
+            # SQLite would let everybody read a new file. Its journal gets the same mode as the file.
+            with suppress(FileExistsError):
+                os.close(os.open(os.path.realpath(self._path), os.O_CREAT | os.O_EXCL, 0o600))
             with closing(sqlite3.connect(self._path, timeout=_TIMEOUT, isolation_level=None)) as connection:
                 connection.executescript("PRAGMA synchronous = EXTRA; PRAGMA fullfsync = ON; BEGIN IMMEDIATE")
                 yield lambda sql, *values: connection.execute(sql, values).fetchall()
                 connection.execute("COMMIT")
-        except sqlite3.Error as error:
+        except (sqlite3.Error, OSError) as error:
             advice = "the store needs a file of its own, in a folder that it can write to"
             raise StoreError(f"{self._path}: {error}; {advice}") from None
 
@@ -269,5 +277,34 @@ def _connector(url: str) -> Callable[[], object]:
 
     timeouts = {"connect_timeout": _TIMEOUT, "keepalives_idle": _TIMEOUT, "tcp_user_timeout": 1000 * _TIMEOUT}
     settings: dict[str, Any] = {**timeouts, **given, "client_encoding": "utf8"}
-    # Some poolers cannot carry prepared statements.
-    return lambda: psycopg.connect(autocommit=True, prepare_threshold=None, **settings)
+
+    # Whoever poses as the server learns the password, and can sign in as any user. By default, libpq checks nothing.
+    is_tls_implied = not (given.get("sslmode") or os.environ.get("PGSSLMODE") or _is_local(given))
+    if is_tls_implied:
+        settings["sslmode"] = "verify-full"
+
+    def connect() -> object:
+        try:
+            # Some poolers cannot carry prepared statements.
+            return psycopg.connect(autocommit=True, prepare_threshold=None, **settings)
+        except psycopg.OperationalError as error:
+            if is_tls_implied and re.search("SSL|certificate", str(error)):
+                raise psycopg.OperationalError(f"{str(error).strip()}; {_TLS_ADVICE}") from None
+            raise
+
+    return connect
+
+
+def _is_local(given: Mapping[str, object]) -> bool:
+    """Whether libpq connects only to a Unix socket or to loopback. A service file could name any host."""
+
+    def setting(name: str) -> str:
+        return str(given.get(name) or os.environ.get(f"PG{name.upper()}", ""))
+
+    def is_local(host: str) -> bool:
+        with suppress(ValueError):
+            return ipaddress.ip_address(host).is_loopback
+        return host in ("", "localhost") or host.startswith(("/", "@"))
+
+    hosts = f"{setting('host')},{setting('hostaddr')}".split(",")
+    return not setting("service") and all(map(is_local, hosts))

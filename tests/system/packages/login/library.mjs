@@ -32,6 +32,11 @@ const store = {
   increment: async (key) => values.set(key, (values.get(key) ?? 0) + 1).get(key),
 };
 await assert.rejects(client.loginServer(new Map()), /the store has no method take/);
+
+// The server share of a customer for machines is public.
+writeFileSync('machines.toml', readFileSync('customer.toml', 'utf8').replace('customer = "acme"', 'customer = "acme-machines"'));
+await assert.rejects(new Client('machines.toml').loginServer(store), /ConfigError: .* its server share is public/);
+
 const logins = await client.loginServer(store);
 await assert.rejects(logins.renewPermits(), /no method scan; add it, or pass renew/);
 const send = sendTo(logins, 'ann');

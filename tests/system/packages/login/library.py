@@ -42,6 +42,11 @@ check.assertRaisesRegex(ConfigError, "'key_file' is missing", Client, "keyless.t
 check.assertRaisesRegex(ConfigError, "^signing_key: expected a private", Client, "keyless.toml", signing_key="no key")
 client = Client("keyless.toml", signing_key=Path("customer.key").read_text())
 
+# The server share of a customer for machines is public.
+machines = Path("customer.toml").read_text().replace('customer = "acme"', 'customer = "acme-machines"')
+Path("machines.toml").write_text(machines)
+check.assertRaisesRegex(ConfigError, "its server share is public", Client("machines.toml").login_server, Store())
+
 # Every error survives pickling, with its members.
 for error in [
     ConfigError("a file"),

@@ -1,6 +1,8 @@
 // The JavaScript package's store, and its check of other stores. This runs after stores.py, on the same database.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, Socket } from 'node:net';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 
@@ -127,6 +129,42 @@ test('no error shows the password', async () => {
     const shown = inspect(await use().catch((error) => error));
     assert.match(shown, /does not exist|percent-encoded/);
     assert.doesNotMatch(shown, /hunter2/);
+  }
+});
+
+test('a remote server without TLS learns nothing, unless the URL allows it', async (context) => {
+  let heard = '';
+  const server = createServer((peer) =>
+    peer.once('data', (message) => {
+      heard = message.toString();
+      peer.end(message.length === 8 ? 'N' : '');
+    }),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  context.after(() => server.close());
+
+  // Every host name leads to that server.
+  const stream = () => {
+    const socket = new Socket();
+    const connect = socket.connect.bind(socket);
+    return Object.assign(socket, { connect: () => connect(Object(server.address()).port, '127.0.0.1') });
+  };
+  class Pool extends pg.Pool {
+    /** @param {object} settings */
+    constructor(settings) {
+      super({ ...settings, stream });
+    }
+  }
+
+  for (const [place, isTrusted] of [
+    ['db.example/shop', false],
+    ['localhost/shop?host=db.example', false],
+    ['db.example/shop?sslmode=disable', true],
+    ['localhost/shop', true],
+    ['[::1]:5433/shop', true],
+  ]) {
+    const error = await new PostgresStore({ Pool }, `postgresql://shop:hunter2@${place}`).get('key').catch(String);
+    assert.deepEqual([heard.includes('shop'), /sslrootcert/.test(String(error))], [isTrusted, !isTrusted], `${place}`);
   }
 });
 

@@ -3,6 +3,7 @@
 import itertools
 import os
 import signal
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -147,6 +148,36 @@ class Postgres(Sqlite):
         self.sql(f"GRANT SELECT, INSERT, UPDATE, DELETE ON {self.table} TO guest")
         with closing(PostgresStore(URL.replace("dta@", "guest@"), table=self.table)) as store:
             check_store(store, transaction=None, threads=1)
+
+
+class Defaults(unittest.TestCase):
+    def test_a_new_file_is_private(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
+        SqliteStore("private.db").set("key", "value")
+        self.assertEqual(Path("private.db").stat().st_mode & 0o777, 0o600)
+
+    def test_a_remote_server_without_tls_learns_nothing_unless_the_url_allows_it(self) -> None:
+        server = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(server.close)
+
+        def hear() -> bytes:
+            """Declines encryption, and returns what the client sends next."""
+            with server.accept()[0] as peer:
+                while len(message := peer.recv(4096)) == 8:
+                    peer.sendall(b"N")
+                return message
+
+        for host, more, is_trusted in [
+            ("db.example", "", False),
+            ("db.example", "&sslmode=disable", True),
+            ("localhost", "", True),
+        ]:
+            url = f"postgresql://shop:hunter2@{host}:{server.getsockname()[1]}/shop?hostaddr=127.0.0.1{more}"
+            with ThreadPoolExecutor() as threads, self.assertRaises(StoreError) as caught:
+                heard = threads.submit(hear)
+                PostgresStore(url).get("key")
+            self.assertEqual(b"shop" in heard.result(), is_trusted, url)
+            self.assertEqual("sslrootcert" in str(caught.exception), not is_trusted, url)
 
 
 class BadInput(unittest.TestCase):
