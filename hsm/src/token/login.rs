@@ -164,9 +164,13 @@ impl PinLockoutGuard {
         failure: &Error,
         after: Option<HsmPinState>,
     ) -> Option<Duration> {
+        // NetHSM's module reports every failed login request as an invalid user type, even one that has timed out.
         let is_busy = matches!(
             failure,
-            Error::Pkcs11(RvError::FunctionFailed | RvError::DeviceError, _)
+            Error::Pkcs11(
+                RvError::FunctionFailed | RvError::DeviceError | RvError::UserTypeInvalid,
+                _
+            )
         );
         let is_safe = self.accepted == Some(pin.digest()) && after == Some(HsmPinState::Normal);
         let pause = BUSY_PAUSES.get(self.busy_answers).copied();

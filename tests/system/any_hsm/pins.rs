@@ -10,6 +10,7 @@ use crate::common::process::wait_for;
 pub(super) const GENERAL_ERROR: usize = 0x05;
 const DEVICE_ERROR: usize = 0x30;
 const SESSION_COUNT: usize = 0xb1;
+const USER_TYPE_INVALID: usize = 0x103;
 const PIN_WITHHELD: &str = "so the PIN is not offered again";
 
 impl HsmRig {
@@ -195,6 +196,21 @@ fn an_accepted_pin_is_offered_again_to_a_token_that_was_busy() {
     assert!(rig.log_in_again().to_string().contains("FUNCTION_FAILED"));
     wait_for("the next login", || rig.client().token_info().is_ok());
     assert_eq!(rig.login_count(), logins + 3);
+}
+
+#[test]
+fn an_accepted_pin_is_offered_again_to_a_nethsm_that_lost_a_request() {
+    let mut rig = HsmRig::with_quirks(NETHSM);
+    rig.serve();
+    rig.client().token_info().unwrap();
+
+    rig.fail_next_login(USER_TYPE_INVALID);
+    let error = rig.log_in_again().to_string();
+    assert!(
+        error.contains("CKR_USER_TYPE_INVALID") && !error.contains(PIN_WITHHELD),
+        "{error}"
+    );
+    wait_for("the next login", || rig.client().token_info().is_ok());
 }
 
 #[test]
