@@ -6,6 +6,8 @@
 #   db.example       the database's servers
 #   10.244.0.0/16    the network of the pods, among them the ingress controller, your applications and Prometheus
 #   10.0.0.0/24      the network of the nodes, from which the kubelet asks for /health
+#   ingress-nginx    the namespace of the ingress controller
+#   monitoring       the namespace of Prometheus
 #   image: dta       the image's name in your registry
 
 apiVersion: v1
@@ -167,3 +169,29 @@ spec:
             pathType: Prefix
             backend:
               service: { name: dta-login, port: { name: http } }
+---
+# The portal believes the X-Forwarded-For of every pod that reaches it, so only these pods may. The cluster's network
+# plugin must enforce policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: dta-login
+spec:
+  podSelector:
+    matchLabels: { app: dta-login }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: ingress-nginx }
+        # Applications in this namespace that call http://dta-login:8080.
+        - podSelector:
+            matchLabels: { dta-login-client: "true" }
+      ports:
+        - { port: 8080 }
+    - from:
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: monitoring }
+      ports:
+        - { port: 9466 }
+        - { port: 9467 }

@@ -17,7 +17,7 @@ const ROLES: [&str; 4] = ["proxy", "verifier", "portal", "console"];
 #[derive(Debug, clap::Args)]
 pub(crate) struct MonitorArgs {
     /// The address or network of a Prometheus on another machine, which may then read /health and /metrics; repeat for
-    /// several.
+    /// several. Earlier callers stay.
     #[arg(long = "monitor-caller", value_name = "ADDRESS")]
     monitor_callers: Vec<IpRange>,
 }
@@ -28,7 +28,7 @@ impl MonitorArgs {
         self.settings_at(self.address(default_port(instance, role)))
     }
 
-    /// For an instance that is set up: replaces its callers, and restarts the servers whose files have changed.
+    /// For an instance that is set up: adds to its callers, and restarts the servers whose files have changed.
     pub(crate) fn apply(&self, instance: &Instance) -> Result {
         if self.monitor_callers.is_empty() {
             return Ok(());
@@ -55,18 +55,27 @@ impl MonitorArgs {
         let file = instance.config_file(role);
         let mut document = settings::read(&file)?;
 
+        let mut monitor_callers = Vec::new();
+        for listed in settings::strings_at(&document, "monitor_callers") {
+            monitor_callers.push(listed.parse().map_err(|error| {
+                failed(format!("`monitor_callers` in {}: {error}", file.display()))
+            })?);
+        }
+        monitor_callers.extend(self.monitor_callers.iter().copied());
+        let all = Self { monitor_callers };
+
         // The port stays, and so does a network address that the operator has chosen.
         let in_force = settings::strings_at(&document, "monitor_listen").pop();
         let address = match in_force.and_then(|text| text.parse::<SocketAddr>().ok()) {
             Some(old) if old.ip().is_loopback() || old.ip().is_unspecified() => {
-                self.address(old.port())
+                all.address(old.port())
             }
             Some(old) => old,
-            None => self.address(default_port(instance, role)),
+            None => all.address(default_port(instance, role)),
         };
 
         let before = document.to_string();
-        for (key, value) in self.settings_at(address) {
+        for (key, value) in all.settings_at(address) {
             let value: toml_edit::Value = value.to_string().parse().map_err(failed)?;
             document[key] = toml_edit::value(value);
         }
@@ -90,7 +99,13 @@ impl MonitorArgs {
             ip => ip,
         };
         let mut callers = vec![own.to_string()];
-        callers.extend(self.monitor_callers.iter().map(ToString::to_string));
+        let mut listed = Vec::from_iter(own.to_string().parse::<IpRange>());
+        for caller in &self.monitor_callers {
+            if !listed.contains(caller) {
+                listed.push(*caller);
+                callers.push(caller.to_string());
+            }
+        }
         keys.push(("monitor_callers", callers.into()));
         keys
     }

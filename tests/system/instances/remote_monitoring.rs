@@ -116,7 +116,7 @@ fn one_flag_opens_the_metrics_of_a_dta_and_a_login_service_to_one_machine() {
         server
     });
 
-    // Later, the flag replaces the list. The authority stays unlocked.
+    // Later, the flag adds to the list. The authority stays unlocked.
     let printed =
         dta("init east --root . --monitor-caller 127.0.0.3 --monitor-caller 2001:db8::/32").ok();
     assert!(
@@ -126,7 +126,9 @@ fn one_flag_opens_the_metrics_of_a_dta_and_a_login_service_to_one_machine() {
     assert_eq!(proxy.terminate(), 0);
     let _proxy = start(root, "east", "proxy");
     let issuing = r#"dta_issuing{role="authority"} 1"#;
-    assert_serves_only(STRANGER, PROMETHEUS, port, "/authority/metrics", issuing);
+    for caller in [PROMETHEUS, STRANGER] {
+        assert_serves_only(caller, [127, 0, 0, 4], port, "/authority/metrics", issuing);
+    }
 
     assert_eq!(authority.terminate(), 0);
     let reply = get_from(STRANGER, port, "/authority/metrics");

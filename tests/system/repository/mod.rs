@@ -4,6 +4,7 @@ mod audit_scope;
 mod cheap_keys;
 mod crate_boundaries;
 mod formats;
+mod kubernetes;
 mod offline_stick;
 mod plurals;
 mod randomness;
