@@ -48,6 +48,7 @@ pub(crate) fn change_problem(error: RegistryChangeError) -> Problem {
         | RegistryChangeError::AlreadyRetired { .. }
         | RegistryChangeError::LastKey { .. }
         | RegistryChangeError::NeededByGroup { .. }
+        | RegistryChangeError::BackupFull
         | RegistryChangeError::TooManyRevocations
         | RegistryChangeError::TooManyOfCustomer { .. }
         | RegistryChangeError::NoMoreVersions { .. }

@@ -90,6 +90,7 @@ impl StateDir {
     ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
         // A new secret must not be stored only in a database that may no longer unlock or be backed up.
         self.ensure_undamaged()?;
+        self.ensure_backup_has_room()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.get(&new.id).copied();
         self.change_registry(key, |registry, writes| {
@@ -97,7 +98,7 @@ impl StateDir {
         })
     }
 
-    /// Registers several customers in one change. Use this to fill a large registry, since each change syncs the disk.
+    /// Registers several customers in one change. Benchmarks fill a large registry with it, even beyond the size of a backup.
     ///
     /// # Errors
     /// As [`StateDir::add_customer`].
@@ -172,6 +173,7 @@ impl StateDir {
         new: NewSigningKey,
         now: Timestamp,
     ) -> Result<RegistryChange<SigningKeyRecord>, RegistryChangeError> {
+        self.ensure_backup_has_room()?;
         self.change_registry(key, |registry, writes| {
             find_customer(registry, customer)?;
             let output = build_signing_key(registry, customer.clone(), new, now)?;

@@ -269,6 +269,8 @@ pub enum RegistryChangeError {
         crate::RevocationSet::MAX_TOTAL
     )]
     TooManyRevocations,
+    #[error("the D-TA is full: more customers or keys would make its backup too large to restore")]
+    BackupFull,
     /// The customer has reached its share of the revocations, which leaves room for others.
     #[error(
         "customer {id} has {}, which is its current limit",
@@ -308,6 +310,9 @@ impl RegistryChangeError {
             Self::TooManyRevocations | Self::TooManyOfCustomer { .. } => {
                 "lift the revocations of devices that are enrolled only under a retired master key"
             }
+            Self::BackupFull => {
+                "add new customers to another instance. Lifting revocations also frees room (docs/reference/limits.md)"
+            }
             Self::State(error) => return error.remedy(),
             Self::StatusAlready { .. }
             | Self::NeverValid { .. }
@@ -326,6 +331,7 @@ impl RegistryChangeError {
             | Self::AlreadyRetired { .. }
             | Self::LastKey { .. }
             | Self::NeededByGroup { .. }
+            | Self::BackupFull
             | Self::TooManyRevocations
             | Self::TooManyOfCustomer { .. }
             | Self::AlreadyRevoked { .. } => 6,

@@ -69,6 +69,7 @@ impl StateDir {
         now: Timestamp,
     ) -> Result<RegistryChange<NewMasterKey>, RegistryChangeError> {
         self.ensure_undamaged()?;
+        self.ensure_backup_has_room()?;
         let domain = self.domain().cloned();
         let highest_used = self.highest_key_versions.get(id).copied();
         self.change_registry(key, |registry, writes| {

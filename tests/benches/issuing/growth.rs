@@ -40,7 +40,10 @@ pub fn customers(bench: &mut IssuingBench, count: usize) -> Value {
     let pair = SigningKey::generate(SignatureAlgorithm::Ed25519).unwrap();
     std::fs::write(bench.dta.path("new.pub"), pair.verifying_key().to_pem()).unwrap();
     let add = format!("customer add newcomer --key {:?}", bench.dta.arg("new.pub"));
-    times["add"] = seconds(|| bench.dta.operator(&add).ok());
+    // A D-TA whose backup is full refuses.
+    if count <= 30_000 {
+        times["add"] = seconds(|| bench.dta.operator(&add).ok());
+    }
     times
 }
 

@@ -17,6 +17,7 @@ mod error;
 mod key;
 #[cfg(feature = "restore")]
 mod restore;
+mod size;
 
 use mpin::MasterSecret;
 use quorum::{ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp};

@@ -626,3 +626,57 @@ fn an_admin_record_in_a_backup_needs_the_signatures_of_an_admin_set() {
     let error = parse_with(&backup, &record).unwrap_err();
     assert!(matches!(error, BackupError::AdminChain(_)), "{error}");
 }
+
+#[test]
+fn the_measured_size_is_what_the_rows_take_in_a_backup() {
+    let mut fixture = backed();
+    let measured = fixture.state.backup_rows_len().unwrap();
+
+    let key = fixture.world.key();
+    fixture.state.add_customer(&key, customer("post")).unwrap();
+    let larger = make(&fixture.world, &fixture.state);
+    let growth = larger.to_bytes().len() - fixture.backup.to_bytes().len();
+    assert_eq!(
+        fixture.state.backup_rows_len().unwrap() - measured,
+        i64::try_from(growth).unwrap()
+    );
+}
+
+#[test]
+fn a_full_backup_stops_new_customers_and_keys_but_no_restriction() {
+    let mut fixture = backed();
+    let key = fixture.world.key();
+    let state = &mut fixture.state;
+    let bank = "bank".parse().unwrap();
+
+    // This row stands for many revocations. No change reads it.
+    let ballast =
+        "INSERT INTO revocation VALUES ('ballast', hex(zeroblob(28 * 1024 * 1024)), zeroblob(32))";
+    state.db.execute(ballast, []).unwrap();
+    for error in [
+        state.add_customer(&key, customer("post")).unwrap_err(),
+        state
+            .add_signing_key(&key, &bank, signing_key(9), now())
+            .unwrap_err(),
+        state
+            .rotate_master_key(&key, &bank, None, now())
+            .unwrap_err(),
+    ] {
+        assert!(
+            error.to_string().contains("too large to restore"),
+            "{error}"
+        );
+    }
+
+    state
+        .revoke_signing_key(&key, &signing_key(1).keyid, now())
+        .unwrap();
+    state
+        .set_status(&key, &bank, crate::CustomerStatus::Suspended)
+        .unwrap();
+
+    // The file does not shrink, but the backup does.
+    let lift = "DELETE FROM revocation WHERE key = 'ballast'";
+    state.db.execute(lift, []).unwrap();
+    state.add_customer(&key, customer("post")).unwrap();
+}
