@@ -344,8 +344,8 @@ impl InstanceChecker<'_> {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::StockClients,
-                "MIRACL's client gets tokens for every application, with the user's name as `sub`",
-                "set `stock = true` in the [[app]] tables of the applications that use it",
+                "`stock_clients` is on, but no application accepts MIRACL's client",
+                "run `dta app set ID --stock` for each application that uses it, or turn `stock_clients` off",
             );
         }
 

@@ -6,7 +6,7 @@ use base::Hash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
-use url::{Host, Url};
+use url::Url;
 
 use crate::access::{ACR, SERVICE_SUB_PREFIX};
 use crate::custom_claims::ClaimRule;
@@ -276,18 +276,7 @@ impl RegisteredApp {
 
     /// Whether any program on the person's device could have asked in its name, and get the code (RFC 8252, section 8.6).
     pub(crate) fn can_be_impersonated(&self, redirect: &str) -> bool {
-        let Ok(url) = Url::parse(redirect) else {
-            return true;
-        };
-
-        match (url.scheme(), url.host()) {
-            ("https", _) => false,
-            // A web application on a developer's machine has registered its port.
-            ("http", Some(Host::Domain(_))) if url.port().is_some() => {
-                self.redirect.iter().all(|known| known != redirect)
-            }
-            _ => self.public,
-        }
+        self.public && !Url::parse(redirect).is_ok_and(|url| url.scheme() == "https")
     }
 
     /// Whether the application's groups let `user` in. Only `access` calls this.

@@ -193,7 +193,7 @@ impl<'a> LoginContext<'a> {
 
     pub(crate) fn apps_with(&self, flow: AccessFlow) -> impl Iterator<Item = &'a RegisteredApp> {
         let apps = self.settings.apps.iter();
-        apps.filter(move |app| flow.is_enabled_for(app, self))
+        apps.filter(move |app| flow.is_enabled_for(app))
     }
 
     /// The caller's network, for the quotas of people without an account: an IPv4 address, or a /64 of IPv6.

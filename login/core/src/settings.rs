@@ -100,10 +100,9 @@ impl LoginSettings {
         self.site_name.as_deref().unwrap_or(self.page.authority())
     }
 
-    /// The applications that MIRACL's client may name: those that opted in, or all while none has.
+    /// The applications that MIRACL's client may name.
     pub fn miracl_apps(&self) -> impl Iterator<Item = &RegisteredApp> {
-        let is_chosen = self.apps.iter().any(|app| app.stock);
-        self.apps.iter().filter(move |app| app.stock || !is_chosen)
+        self.apps.iter().filter(|app| app.stock)
     }
 
     /// Tells signing keys apart, and says nothing else about them.

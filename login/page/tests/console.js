@@ -22,7 +22,7 @@ import {
   type,
 } from './stage.js';
 
-const [PIN, DESK, EVE] = ['904711', `http://localhost:${PORT}`, '<i>eve</i> & "co"'];
+const [PIN, DESK, EVE] = ['904711', `https://localhost:${PORT}`, '<i>eve</i> & "co"'];
 const VERIFIER = 'etc/dta/login/verifier.toml';
 const socket = readFileSync(VERIFIER, 'utf8').match(/^operator_socket = (.*)/m)[1];
 // With EARLIER, the files are as a release left them whose console decided itself.
@@ -35,7 +35,7 @@ const keys = EARLIER
   : `verifier_socket = "${link}/console.sock"`;
 writeFileSync(
   'etc/dta/login/console.toml',
-  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\n${keys}\n`,
+  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\ntls_cert = "tls.pem"\ntls_key = "tls.key"\n${keys}\n`,
 );
 if (!EARLIER) appendFileSync(VERIFIER, '[help_desk]\ngroup = "desk"\nprotected_groups = ["admins"]\n');
 dta('app', 'add', 'console', '--public', '--redirect', `${DESK}/`);
@@ -53,7 +53,7 @@ if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(
 
 const events = await hana.getByRole('region', { name: 'Events' }).innerText();
 assert.match(events, /hana signed in to console.\s+the application, at /);
-assert.match(events, /\(redirect URIs\): “http:[^]*an operator \(/);
+assert.match(events, /\(redirect URIs\): “https:[^]*an operator \(/);
 assert.doesNotMatch(events, /uid \d|[[{"]/);
 
 const current = hana.locator('nav [aria-current]');

@@ -3,11 +3,13 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { DTA, ISSUER, PORT, device, dta, enrol, serve } from './stage.js';
 
-export const [PIN, DESK] = ['904711', `http://localhost:${PORT}`];
+// The console shares the portal's certificate. Over plain HTTP, each of its sign-ins would ask for the PIN.
+export const [PIN, DESK] = ['904711', `https://localhost:${PORT}`];
+const tls = 'tls_cert = "tls.pem"\ntls_key = "tls.key"\n';
 const socket = readFileSync('etc/dta/login/verifier.toml', 'utf8').match(/^operator_socket = (.*)/m)[1];
 writeFileSync(
   'etc/dta/login/console.toml',
-  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\nverifier_socket = ${socket.replace('operator', 'console')}\n`,
+  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\nverifier_socket = ${socket.replace('operator', 'console')}\n${tls}`,
 );
 dta('app', 'add', 'console', '--public', '--name', 'Console', '--redirect', `${DESK}/`);
 await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');

@@ -185,8 +185,7 @@ struct AppSettingsArgs {
     /// The application checks one-time passwords, for RADIUS or LDAP.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     radius: Option<bool>,
-    /// Let MIRACL clients sign in to this application. Once any application has this setting, applications without the
-    /// setting get no tokens from MIRACL clients.
+    /// Let MIRACL clients sign in to this application.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     stock: Option<bool>,
     /// Let users sign in with their phone on a computer that is not enrolled.

@@ -92,8 +92,15 @@ fn settings_and_files_that_weaken_a_protection_are_conditions() {
     let share = instance.path(ETC).join("server-share");
     fs::set_permissions(&share, fs::Permissions::from_mode(0o660)).unwrap();
     instance.assert_appears("secret-file-shared", "contains a secret");
+    fs::set_permissions(&share, fs::Permissions::from_mode(0o666)).unwrap();
+    assert!(instance.has_condition("secret-file-shared"));
     fs::set_permissions(&share, fs::Permissions::from_mode(0o600)).unwrap();
     instance.assert_clears("secret-file-shared");
+
+    instance.reload_with("permits = 'off'");
+    instance.assert_appears("permits-off", "the D-TAs cannot stop a device");
+    instance.reload_with("permits = 'required'");
+    instance.assert_clears("permits-off");
 
     let marker = instance.path(ETC).join("database-made");
     let line = fs::read_to_string(&marker).unwrap();

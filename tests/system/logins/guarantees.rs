@@ -17,8 +17,14 @@ fn device(instance: &LoginInstance, name: &str) -> Value {
 }
 
 #[test]
-fn setup_requires_the_proof_and_the_doctor_warns_without_it() {
+fn the_proof_is_required_by_default_and_the_doctor_warns_without_it() {
     let mut instance = LoginInstance::start();
+    let file = format!("{ETC}/verifier.toml");
+    instance.write(
+        &file,
+        &instance.read(&file).replace("require_proof = true\n", ""),
+    );
+    instance.start_verifier();
     instance.add_enrolled_user("alice");
     let mut visitor = TestPortalClient::new(&instance);
     let mut answer = visitor

@@ -187,7 +187,7 @@ pub(super) fn register_miracl_customer(instance: &LoginInstance) {
 pub(super) fn serve_miracl_clients(instance: &LoginInstance) {
     register_miracl_customer(instance);
     instance.configure("verifier", "stock_clients = true\nstock_customer = '../../../stock.toml'\nstock_server_share = '../../../stock.share'");
-    instance.add_app("shop --redirect https://shop.example/cb");
+    instance.add_app("shop --stock --redirect https://shop.example/cb");
 }
 
 #[test]
@@ -239,18 +239,15 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
         for_the_shop["jwt"].is_string()
             && client.post("/verification/quickcode", &for_the_shop)["code"].is_null()
     );
-    assert!(
-        instance
-            .run("doctor --root .")
-            .stdout
-            .contains("tokens for every application")
-    );
-    instance.add_app("chosen --stock --redirect https://chosen.example/cb");
+    // Without its last application, the client has none, and not all.
+    instance.run("app set shop --stock=false").ok();
     assert_eq!(
         log_in(&mut client, 1234, "jwt")["info"],
         "the application is unknown"
     );
-    instance.run("app remove chosen").ok();
+    let findings = instance.run("doctor --root .").stdout;
+    assert!(findings.contains("no application accepts"), "{findings}");
+    instance.run("app set shop --stock").ok();
     let code = client.post("/verification/quickcode", &for_a_code)["code"].take();
     assert_eq!(
         client.0.api("invitation", &json!({ "code": code }))["error"],

@@ -17,7 +17,7 @@ pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
         name: _,
         secret_sha256: _,
         public: _,
-        // `takes_stock_clients` says what this and the same key of the other applications come to.
+        // `takes_stock_clients` says whether this key is in effect.
         stock: _,
         redirect,
         logout_redirect,

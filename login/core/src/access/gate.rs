@@ -108,12 +108,7 @@ pub(crate) struct InvitableUser<'tx, 's> {
 
 impl AccessFlow {
     /// Refuses an application that does not have this flow.
-    pub(crate) fn ensure_enabled_for(
-        self,
-        app: &RegisteredApp,
-        login: &LoginContext<'_>,
-    ) -> Result<()> {
-        let accepts_miracl = || login.settings.miracl_apps().any(|one| one.id == app.id);
+    pub(crate) fn ensure_enabled_for(self, app: &RegisteredApp) -> Result<()> {
         let (is_on, refusal) = match self {
             Self::Code => return Ok(()),
             Self::Refresh => (app.refresh_tokens, LoginRefusal::NotFound),
@@ -123,18 +118,15 @@ impl AccessFlow {
             Self::Password => (app.radius, LoginRefusal::NoPasswords),
             Self::Api => (app.resource.is_some(), LoginRefusal::NotFound),
             Self::Introspect => (app.introspect, LoginRefusal::NotFound),
-            Self::Miracl => (accepts_miracl(), LoginRefusal::UnknownApplication),
-            Self::MiraclSign => (
-                accepts_miracl() && app.may_sign,
-                LoginRefusal::UnknownApplication,
-            ),
+            Self::Miracl => (app.stock, LoginRefusal::UnknownApplication),
+            Self::MiraclSign => (app.stock && app.may_sign, LoginRefusal::UnknownApplication),
         };
 
         is_on.then_some(()).ok_or(refusal.into())
     }
 
-    pub(crate) fn is_enabled_for(self, app: &RegisteredApp, login: &LoginContext<'_>) -> bool {
-        self.ensure_enabled_for(app, login).is_ok()
+    pub(crate) fn is_enabled_for(self, app: &RegisteredApp) -> bool {
+        self.ensure_enabled_for(app).is_ok()
     }
 
     /// The event that records tokens which this flow has given out.
@@ -288,7 +280,7 @@ impl<'tx, 's> RecognisedDevice<'tx, 's> {
         let login = self.login;
         let user = &self.user;
         let device = &self.device;
-        flow.ensure_enabled_for(app, login)?;
+        flow.ensure_enabled_for(app)?;
 
         // The caller chose the master key that recognised this device. A device of MIRACL's client signs nothing, and
         // must not enter another flow.
@@ -618,7 +610,7 @@ impl<'s> LoginContext<'s> {
         flow: AccessFlow,
     ) -> Result<User> {
         let (user, _) = self.check_device(flow.master(self)?, device, user)?;
-        flow.ensure_enabled_for(app, self)?;
+        flow.ensure_enabled_for(app)?;
         match app.admits(&user) {
             true => Ok(user),
             false => Err(LoginRefusal::NotAllowed.into()),
@@ -693,7 +685,7 @@ impl<'s> LoginContext<'s> {
             scopes.extend((!own.is_empty()).then(|| (resource.clone(), own)));
         }
 
-        let has_chains = AccessFlow::Refresh.is_enabled_for(client, self);
+        let has_chains = AccessFlow::Refresh.is_enabled_for(client);
         GrantCeiling {
             resources,
             refresh_life: has_chains.then_some(self.settings.refresh_lifetime),

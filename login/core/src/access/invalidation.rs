@@ -130,8 +130,7 @@ impl LoginContext<'_> {
         for old in before {
             let new = self.settings.app(&old.id);
             let has_lost = |flow: AccessFlow| {
-                flow.is_enabled_for(old, self)
-                    && !new.is_some_and(|new| flow.is_enabled_for(new, self))
+                flow.is_enabled_for(old) && !new.is_some_and(|new| flow.is_enabled_for(new))
             };
 
             // A new secret ends the invitations too, because a thief of the old one may have made them.

@@ -359,7 +359,7 @@ impl AdmittedDevice<'_, '_> {
             grant.authorization.via,
             None | Some(SessionlessApproval::Terminal)
         ) && grant.authorization.covers_refreshes()
-            && AccessFlow::Refresh.is_enabled_for(self.app(), login);
+            && AccessFlow::Refresh.is_enabled_for(self.app());
 
         // A grant is kept for long, and a nonce or a signed text can have several KiB.
         let nonce = grant.authorization.nonce.take();

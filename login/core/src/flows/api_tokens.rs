@@ -15,7 +15,7 @@ use crate::{LoginContext, OAuthErrorCode, Result, none_if_refused};
 impl LoginContext<'_> {
     /// The answer is the same for a token that is unknown, one that has ended, and one that is meant for somebody else.
     pub fn introspect(&self, caller: &RegisteredApp, form: &FormParams) -> Result<Value> {
-        if !AccessFlow::Introspect.is_enabled_for(caller, self) {
+        if !AccessFlow::Introspect.is_enabled_for(caller) {
             return Err(OAuthErrorCode::UnauthorizedClient
                 .because("this application does not have introspect"));
         }

@@ -179,7 +179,7 @@ impl LoginContext<'_> {
             .map(|(_, session)| self.pack_onward(packed, &SignInEvidence::Session(session.sid)));
 
         Ok(AuthorizationRequestView {
-            phone: AccessFlow::Phone.is_enabled_for(app, self) && request.signing.is_none(),
+            phone: AccessFlow::Phone.is_enabled_for(app) && request.signing.is_none(),
             signing: request
                 .signing
                 .is_some()
@@ -511,7 +511,7 @@ impl LoginContext<'_> {
             .filter(|scope| app.may_see(scope))
             .chain(
                 AccessFlow::Refresh
-                    .is_enabled_for(app, self)
+                    .is_enabled_for(app)
                     .then_some(OFFLINE_ACCESS),
             )
             .filter(|scope| asked.contains(scope))

@@ -29,7 +29,7 @@ impl LoginContext<'_> {
     /// `/device_authorization` (sections 3.1 and 3.2).
     pub fn authorize_terminal(&self, app: &RegisteredApp, form: &FormParams) -> Result<Value> {
         AccessFlow::Terminal
-            .ensure_enabled_for(app, self)
+            .ensure_enabled_for(app)
             .or(Err(DEVICE_GRANT_DISABLED))?;
 
         let asked = [&["openid"], &form.get_list("scope")[..]].concat();
@@ -128,7 +128,7 @@ impl LoginContext<'_> {
         form: &FormParams,
     ) -> Result<IssuedTokens> {
         AccessFlow::Terminal
-            .ensure_enabled_for(app, self)
+            .ensure_enabled_for(app)
             .or(Err(DEVICE_GRANT_DISABLED))?;
         let code = form.required("device_code", "device_code is missing")?;
 

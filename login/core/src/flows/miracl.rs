@@ -278,7 +278,7 @@ impl LoginContext<'_> {
         signature: MiraclSignature,
         time: u32,
     ) -> Result<SecretText> {
-        if !AccessFlow::MiraclSign.is_enabled_for(app, self) {
+        if !AccessFlow::MiraclSign.is_enabled_for(app) {
             return Err(OAuthErrorCode::UnauthorizedClient
                 .because("this application needs may_sign and stock"));
         }

@@ -21,7 +21,7 @@ impl LoginContext<'_> {
         name: &str,
         password: &SecretText,
     ) -> Result<()> {
-        if !AccessFlow::Password.is_enabled_for(app, self) {
+        if !AccessFlow::Password.is_enabled_for(app) {
             return Err(
                 OAuthErrorCode::UnauthorizedClient.because("this application does not have radius")
             );
@@ -33,7 +33,7 @@ impl LoginContext<'_> {
             // passwords at another.
             let device = code.made_by.device();
             let device = device
-                .filter(|_| code.label.as_ref().is_none_or(|owner| *owner == app.id))
+                .filter(|_| code.label.as_ref() == Some(&app.id))
                 .ok_or(LoginRefusal::UnknownCode)?;
 
             self.store.end_codes(CodeSelector::One(&code))?;

@@ -80,7 +80,7 @@ impl LoginContext<'_> {
         let (app, request) = self.unpack_request(packed, browser)?;
 
         // An approval signs no text, so it must not finish a request that asks for a signature.
-        if !AccessFlow::Phone.is_enabled_for(app, self) || request.signing.is_some() {
+        if !AccessFlow::Phone.is_enabled_for(app) || request.signing.is_some() {
             return Err(LoginRefusal::NotFound.into());
         }
 

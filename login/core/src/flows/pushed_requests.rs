@@ -60,7 +60,7 @@ impl LoginContext<'_> {
         prompt_and_max_age(form)?;
 
         match signing {
-            Some(_) if !AccessFlow::Sign.is_enabled_for(app, self) => {
+            Some(_) if !AccessFlow::Sign.is_enabled_for(app) => {
                 return Err(OAuthErrorCode::UnauthorizedClient
                     .because("this application does not have may_sign"));
             }

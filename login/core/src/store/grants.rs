@@ -76,6 +76,12 @@ impl LoginStore<'_> {
         self.put_all(codes.iter().map(|code| &**code))
     }
 
+    /// Saves a code that nobody has minted.
+    #[cfg(test)]
+    pub(crate) fn forge_single_use(&self, code: &SingleUseCode) -> Result<()> {
+        self.exclusively(|| self.put(code))
+    }
+
     /// Records that `device` has begun to enrol by this code. Refuses if the code has just ended along with its
     /// inviter's right, which can happen without this user's lock.
     pub(crate) fn count_claim(&self, code: &SingleUseCode, device: DeviceId) -> Result<()> {

@@ -258,6 +258,7 @@ impl LoginStore<'_> {
     fn upgrade_postgres(&self) -> Result<()> {
         // This comes first, because an upgrade updates `meta`.
         self.add_replica_identities()?;
+        self.advance_sequences()?;
 
         if self.query_value::<i64>("SELECT version FROM meta", &[])? >= VERSION {
             return Ok(());
@@ -276,9 +277,29 @@ impl LoginStore<'_> {
         self.exclusively(|| Ok(self.sql.run_script(include_str!("replica_identity.sql"))?))
     }
 
+    /// Logical replication copies rows but no sequences, which would then hand out keys that are taken. A verifier whose
+    /// role may not set a sequence leaves it alone.
+    fn advance_sequences(&self) -> Result<()> {
+        const BEHIND: &str = "FROM (
+                SELECT pg_catalog.pg_get_serial_sequence('event', 'rowid'), pg_catalog.max(rowid) FROM event
+                UNION ALL SELECT pg_catalog.pg_get_serial_sequence('spent', 'rowid'), pg_catalog.max(rowid) FROM spent
+            ) keys (name, highest)
+            WHERE CASE WHEN pg_catalog.has_sequence_privilege(name, 'UPDATE')
+                        AND pg_catalog.has_sequence_privilege(name, 'SELECT')
+                  THEN coalesce(pg_catalog.pg_sequence_last_value(name::pg_catalog.regclass), 0) < highest END";
+
+        if self.query_value::<i64>(&format!("SELECT pg_catalog.count(*) {BEHIND}"), &[])? == 0 {
+            return Ok(());
+        }
+        let sql = format!("SELECT pg_catalog.setval(name::pg_catalog.regclass, highest) {BEHIND}");
+        self.exclusively(|| Ok(self.sql.run_script(&sql)?))
+    }
+
     pub(crate) fn durability(&self) -> Result<PostgresDurability> {
+        // The server also sends its log to logical subscribers, which connect to a database, and to backup tools.
         let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
-                   (SELECT count(*) FROM pg_stat_replication)";
+                   (SELECT count(*) FROM pg_stat_replication sender JOIN pg_stat_activity USING (pid)
+                    WHERE datid IS NULL AND sender.application_name NOT IN ('pg_basebackup', 'pg_receivewal'))";
         let connection_limit = self.connection_limit()?;
 
         let read = |row: &[sql::SqlValue]| {

@@ -319,6 +319,7 @@ fn a_native_application_takes_any_port_and_gets_no_code_without_a_person() {
         "http://localhost:1/cb",
         "http://localhost/cb",
         "notes://in",
+        "https://notes.example/cb",
     ]
     .map(str::to_owned)
     .into();
@@ -333,8 +334,9 @@ fn a_native_application_takes_any_port_and_gets_no_code_without_a_person() {
             ),
         )
     };
-    assert!(ask("http://localhost:1/cb").unwrap().contains("?code="));
+    assert!(ask("https://notes.example/cb").unwrap().contains("?code="));
     for address in [
+        "http://localhost:1/cb",
         "http://127.0.0.1/cb",
         "http://127.0.0.1:49152/cb",
         "http://localhost:2/cb",

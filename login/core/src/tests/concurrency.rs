@@ -1,5 +1,6 @@
 //! Many decisions at once, and what several verifiers on PostgreSQL need of each other.
 
+use std::process::Stdio;
 use std::sync::Barrier;
 
 use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal};
@@ -238,6 +239,62 @@ fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
     );
     fixture.execute_sql("INSERT INTO verifier VALUES ('old', '', '', 9999999999)");
     assert!(fixture.login().cluster_members().unwrap()[0].is_older_release());
+}
+
+#[test]
+fn a_verifier_advances_the_sequences_in_postgres_that_logical_replication_left_behind() {
+    let mut fixture = LoginFixture::on_postgres();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    fixture
+        .type_pin(&phone, RIGHT_PIN + 1, SIGN_IN)
+        .unwrap_err();
+
+    for table in ["event", "spent"] {
+        assert!(fixture.count_rows(table) > 0, "{table}");
+        fixture.execute_sql(&format!("ALTER TABLE {table} ALTER rowid RESTART"));
+    }
+    fixture.restart().unwrap();
+
+    for table in ["event", "spent"] {
+        let next = format!("nextval(pg_get_serial_sequence('{table}', 'rowid'))");
+        assert_eq!(
+            fixture.count_rows(&format!("{table} WHERE rowid >= (SELECT {next})")),
+            0
+        );
+    }
+    fixture.sign_in(&phone);
+}
+
+#[test]
+fn only_a_physical_replica_in_postgres_counts_as_a_standby() {
+    let cluster = sql::harness::TestPostgresCluster::start_new("fsync = off");
+    let database = cluster.create_database();
+
+    let mut senders = Vec::new();
+    for (options, standbys) in [
+        ("replication=database dbname=postgres", 0),
+        ("replication=true application_name=pg_basebackup", 0),
+        ("replication=true", 1),
+    ] {
+        // Each connection lasts until its input is closed.
+        let mut psql = cluster.client("psql");
+        senders.push(
+            psql.args(["-X", options])
+                .stdin(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        );
+        test_support::wait_for("the sender", || {
+            let count = cluster.sql("postgres", "SELECT count(*) FROM pg_stat_replication");
+            count.trim() == senders.len().to_string()
+        });
+
+        let durability = LoginDatabase::durability(&cluster.server(&database)).unwrap();
+        assert_eq!(durability.standbys, standbys, "{options}");
+    }
+    for mut sender in senders {
+        sender.wait().unwrap();
+    }
 }
 
 const WITHOUT_REPLICA_IDENTITY: &str = "pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace

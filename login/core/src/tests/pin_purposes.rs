@@ -281,3 +281,22 @@ fn a_password_opens_only_the_application_that_it_was_made_for() {
         redeem(own).unwrap();
     }
 }
+
+#[test]
+fn a_password_that_names_no_application_opens_none() {
+    let (fixture, phone) = bank();
+    let typed = fixture.type_pin(&phone, RIGHT_PIN, PASSWORD).unwrap();
+    let password = typed.accepted.code.unwrap();
+
+    let login = fixture.login();
+    let purpose = crate::records::CodePurpose::Password;
+    let mut code = login
+        .validate_code_of_user("ann", &password, purpose)
+        .unwrap()
+        .code;
+    code.label = None;
+    login.store.forge_single_use(&code).unwrap();
+
+    let redeemed = login.redeem_password(&fixture.settings.apps[0], "ann", &password);
+    assert_refusal(redeemed, LoginRefusal::UnknownCode);
+}

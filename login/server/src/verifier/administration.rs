@@ -63,7 +63,7 @@ pub struct AppDetails {
     pub app: RegisteredApp,
     pub warnings: Vec<String>,
     pub failed_calls: Vec<LoginEvent>,
-    /// Whether MIRACL's client gets its tokens, which depends on the other applications too.
+    /// Whether MIRACL's client gets its tokens, which needs `stock_clients` too.
     #[serde(default)]
     pub takes_stock_clients: bool,
     /// Changes with every setting, and with the secret. A verifier of 0.4.0 gives none.
@@ -155,8 +155,7 @@ pub(super) fn execute(
                 version: Some(app.version_with_secret()),
                 warnings: login.settings_warnings(Some(&id))?,
                 failed_calls: login.failed_calls(app, MAX_FAILED_CALLS)?,
-                takes_stock_clients: settings.miracl.is_some()
-                    && settings.miracl_apps().any(|one| one.id == id),
+                takes_stock_clients: settings.miracl.is_some() && app.stock,
             })))
         })?,
         ConsoleAdminRequest::App {

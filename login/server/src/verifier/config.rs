@@ -63,7 +63,7 @@ pub struct Config {
     #[serde(default = "UpTo::usual::<6>")]
     pin_digits: UpTo<8>,
     #[serde(default)]
-    permits: PermitSetting,
+    pub(super) permits: PermitSetting,
     #[serde(default = "UpTo::usual::<60>")]
     session_idle_minutes: UpTo<43_200>,
     #[serde(default = "UpTo::usual::<12>")]
@@ -95,7 +95,7 @@ pub struct Config {
     mail_recovery: bool,
     #[serde(default = "UpTo::usual::<200>")]
     mails_per_hour: UpTo<100_000>,
-    #[serde(default)]
+    #[serde(default = "is_on_by_default")]
     pub require_proof: bool,
     #[serde(default)]
     pub stock_clients: bool,
@@ -221,10 +221,14 @@ impl PostgresConfig {
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum PermitSetting {
+pub(super) enum PermitSetting {
     #[default]
     Required,
     Off,
+}
+
+fn is_on_by_default() -> bool {
+    true
 }
 
 impl ReloadableConfig for Config {

@@ -12,6 +12,7 @@ use base::plural::pluralise;
 use base::sync::lock;
 use login::{LoginContext, RollbackAlarm};
 
+use super::config::PermitSetting;
 use super::state::{VerifierContext, VerifierStatus};
 use super::{database, status_text};
 
@@ -63,6 +64,7 @@ pub enum VerifierCondition {
     SmsFailing,
     SecretFileShared(FileError),
     ProofNotRequired,
+    PermitsOff,
 }
 
 impl VerifierCondition {
@@ -182,7 +184,12 @@ impl VerifierCondition {
                 "sign-ins are accepted without the device's identity proof (proof of x). Any account can therefore \
                  test ten PIN guesses a month against a stolen device token"
                     .into(),
-                "once the portals and your own programs send the proof, set `require_proof = true`, and reload".into(),
+                "once your own programs send the proof, remove `require_proof = false`, and reload".into(),
+            ),
+            Self::PermitsOff => (
+                "permits-off",
+                "sign-ins need no time permit, so the D-TAs cannot stop a device or the login service".into(),
+                "when the D-TAs are back, remove `permits = \"off\"` from verifier.toml, and reload".into(),
             ),
         };
 
@@ -282,12 +289,15 @@ impl VerifierContext {
         }
         // Whoever reads the message has another working directory.
         for path in config.secret_files().flat_map(std::path::absolute) {
-            if let Err(error @ FileError::Shared { .. }) = files::check_secret_permissions(&path) {
+            if let Err(error) = files::check_secret_permissions(&path) {
                 found.push(VerifierCondition::SecretFileShared(error));
             }
         }
         if !config.require_proof {
             found.push(VerifierCondition::ProofNotRequired);
+        }
+        if matches!(config.permits, PermitSetting::Off) {
+            found.push(VerifierCondition::PermitsOff);
         }
         found
     }
