@@ -8,11 +8,13 @@ use cli_support::output::is_json;
 use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::json_errors::print_json;
+use super::log_check::DeclaredKeys;
 
 /// `dta request new-key`
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewKeyArgs {
-    /// The file for the private key (PKCS#8 PEM). The public key goes beside it, with the extension `.pub`.
+    /// The file for the private key (PKCS#8 PEM). The public key goes beside it, with the extension `.pub`. So does
+    /// the key's declaration for `dta request log`, with the extension `.declared`.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// The algorithm: ed25519 or ecdsa-p256-sha256.
@@ -22,8 +24,9 @@ pub(crate) struct NewKeyArgs {
 
 pub(super) fn run(args: &NewKeyArgs) -> Result {
     let public_path = args.out.with_extension("pub");
-    if public_path == args.out {
-        let error = "--out names the private key; it must not end in .pub";
+    let declaration = DeclaredKeys::file_beside(&args.out);
+    if public_path == args.out || declaration == args.out {
+        let error = "--out names the private key; it must not end in .pub or .declared";
         return Err(Error::new(ExitKind::Usage, error).remedy_is("--out acme.key"));
     }
     files::ensure_absent(&args.out)?;
@@ -34,6 +37,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
         Error::new(ExitKind::Failed, error).with_remedy(remedy)
     };
     let key = SigningKey::generate(args.algorithm).map_err(failed)?;
+    let keyid = key.verifying_key().keyid();
     let private = key.to_pem().map_err(failed)?;
     files::create(&args.out, private.as_bytes(), FileVisibility::Secret)?;
 
@@ -42,8 +46,8 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
         // Half a key pair is useless. The private key was just created, so nobody depends on it.
         let _ = std::fs::remove_file(&args.out);
     })?;
+    DeclaredKeys::add_generated(&args.out, &keyid)?;
 
-    let keyid = key.verifying_key().keyid();
     if is_json() {
         return print_json(&serde_json::json!({
             "algorithm": args.algorithm.as_str(),

@@ -4,13 +4,14 @@ mod reconcile;
 mod saved_state;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::error::{error_chain, failed, refused, usage};
 use base::plural::pluralise;
 use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds};
 use base::{Error, Result};
 use cli_support::output::is_json;
+use cli_support::settings;
 use client::{
     Client, Config, DtaError, DtaSelection, LogConsistencyError, LoggedRequest, RequestRecordFiles,
     RequestRecordIndex,
@@ -18,21 +19,21 @@ use client::{
 use serde_json::json;
 
 use self::reconcile::CustomerLogStatement;
-use self::saved_state::{DeclaredKeys, LogCheckProgress, LogProgressFile};
+pub(super) use self::saved_state::DeclaredKeys;
+use self::saved_state::{LogCheckProgress, LogProgressFile};
 use super::json_errors::print_json;
 use super::{DtaSelectionArgs, connect, failure, run_blocking};
 
 /// How far back a first run reads, unless a key was declared earlier.
 const FIRST_RUN_DAYS: u64 = 7;
-const DECLARE_REMEDY: &str =
-    "once every client that uses this key records its requests, run `dta request log --declare`";
 const ALARM_REMEDY: &str = "if another machine of yours made these requests, pass its directory with --seen-dir. Otherwise have every D-TA's \
-    operators revoke that key now. Then put a new key into customer.toml, and pass --declare --acknowledge";
+    operators revoke that key now. Then put a new key into customer.toml, and pass --acknowledge";
 
 /// Check each D-TA's audit log: that nothing was rewritten, and that nobody else has used your signing keys.
 ///
 /// It continues where the last run ended, and prints what was issued and what operators have changed. It exits with 4
-/// if a log was rewritten, or contains an unacknowledged request that is not in your request records.
+/// if a log was rewritten, or contains an unacknowledged request that is not in your request records. It exits
+/// with 1 if it cannot tell, because a signing key is not declared.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta request log --declare\n  dta request log --since 2027-03-01"
@@ -44,9 +45,11 @@ pub(crate) struct LogCheckArgs {
     /// [default: the key in customer.toml]. Write --declare=KEYID if the id begins with a hyphen.
     #[arg(long, value_name = "KEYID", num_args = 0..=1, allow_hyphen_values = false)]
     declare: Option<Option<String>>,
-    /// Exit with 1 if the key in customer.toml was not registered with --declare. Use of a stolen key raises an alarm
-    /// only if the key is declared.
-    #[arg(long)]
+    /// Pass although these signing keys are not declared, so that a stolen copy raises no alarm [default: every key].
+    #[arg(long, value_name = "KEYID", num_args = 0.., allow_hyphen_values = false)]
+    allow_undeclared: Option<Vec<String>>,
+    /// This is the default.
+    #[arg(long, hide = true, conflicts_with = "allow_undeclared")]
     require_declared: bool,
     /// The seen_dir of another machine or program that uses your keys; repeat for several. It is only read.
     #[arg(long = "seen-dir", value_name = "DIR")]
@@ -78,8 +81,10 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
     }
 
     let client = connect::connect(config, path)?;
+    // The login service has its request records in its database, and compares the log with them by itself.
+    let is_of_login = connect::find_local_login(path).is_some();
     if let Some(keyid) = &args.declare {
-        if connect::find_local_login(path).is_some() {
+        if is_of_login {
             return Err(usage(
                 "the login service compares the log with its request records automatically",
             )
@@ -101,10 +106,11 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
 
     let directories =
         Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
+    let key_file = key_file_in(path).filter(|_| !is_of_login);
     let checker = CustomerLogChecker {
         args,
         client: &client,
-        declared: DeclaredKeys::read(&directories)?,
+        declared: DeclaredKeys::read(&directories, key_file.as_deref())?,
         directories,
     };
 
@@ -120,24 +126,51 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
     if outcomes.iter().any(|outcome| outcome.is_ok()) {
         RequestRecordFiles::of(&own).remove_old();
     }
-    let reported = report(Vec::from_iter(names.into_iter().zip(outcomes)));
 
-    // The login compares the log with its notes by itself.
-    let is_unwatched = |keyid: &String| {
-        checker.declared.since(keyid).is_none() && connect::find_local_login(path).is_none()
-    };
-    let Some(keyid) = client.keyid().filter(is_unwatched) else {
+    let mut undeclared = BTreeSet::from_iter(client.keyid());
+    for statement in outcomes.iter().flatten() {
+        undeclared.extend(statement.cannot_tell.keys().cloned());
+    }
+    undeclared.retain(|keyid| {
+        !is_of_login && checker.declared.since(keyid).is_none() && !args.allows_undeclared(keyid)
+    });
+
+    let reported = report(Vec::from_iter(names.into_iter().zip(outcomes)));
+    let Some(error) = undeclared_error(&undeclared) else {
         return reported;
     };
-
-    let what = format!(
-        "the signing key {keyid} was not registered with --declare, so no alarm is raised if somebody uses a stolen copy"
-    );
-    if args.require_declared && reported.is_ok() {
-        return Err(failed(what).remedy_is(DECLARE_REMEDY));
+    // An alarm, or a log that cannot be read, decides the exit code.
+    if reported.is_err() {
+        cli_support::terminal_io::print_diagnostic("warning: ", &error_chain(&error));
     }
-    cli_support::terminal_io::print_diagnostic("warning: ", &format!("{what}; {DECLARE_REMEDY}"));
-    reported
+    reported.and(Err(error))
+}
+
+impl LogCheckArgs {
+    fn allows_undeclared(&self, keyid: &str) -> bool {
+        self.allow_undeclared
+            .as_ref()
+            .is_some_and(|named| named.is_empty() || named.iter().any(|one| one == keyid))
+    }
+}
+
+/// The `key_file` of the `customer.toml` at `path`.
+fn key_file_in(path: &Path) -> Option<PathBuf> {
+    let document = settings::read(path).ok()?;
+    let name = settings::strings_at(&document, "key_file").pop()?;
+    Some(path.parent()?.join(name))
+}
+
+fn undeclared_error(keyids: &BTreeSet<String>) -> Option<Error> {
+    let first = keyids.first()?;
+    let what = format!(
+        "no alarm is raised if somebody uses a stolen copy of a signing key that is not declared: {}",
+        Vec::from_iter(keyids.iter().map(String::as_str)).join(", ")
+    );
+    Some(failed(what).remedy_is(format!(
+        "if every client with such a key records its requests, run `dta request log --declare={first}`. If the key \
+         is checked elsewhere, or cannot be checked, pass --allow-undeclared={first}"
+    )))
 }
 
 struct CustomerLogChecker<'a> {

@@ -33,7 +33,7 @@ pub(super) struct CustomerLogStatement {
     more_news: u64,
     accounted: u64,
     /// For each signing key, the requests without a note from a time at which it was not declared.
-    cannot_tell: BTreeMap<String, u64>,
+    pub(super) cannot_tell: BTreeMap<String, u64>,
     /// The stretches that have left the log for an archive.
     gaps: Vec<(u64, u64)>,
     pub(super) unknown: Vec<LoggedRequest>,

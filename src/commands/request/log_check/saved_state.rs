@@ -1,11 +1,11 @@
-//! What `dta request log` keeps in `seen_dir` between its runs.
+//! What `dta request log` keeps between its runs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use base::error::{failed, usage};
 use base::files::low_level::{self, NewFileOwner};
-use base::files::{self, DraftFile};
+use base::files::{self, DraftFile, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use base::time::{Timestamp, unix_seconds};
 use base::{Result, sha256};
@@ -16,18 +16,43 @@ use wire::api::AuthorityIdHex;
 const DECLARED_KEYS_FILE: &str = "declared-keys";
 
 /// Since when each signing key is used only by clients that keep notes, in seconds since 1970.
-#[derive(Default)]
-pub(super) struct DeclaredKeys(BTreeMap<String, u64>);
+pub(in crate::commands::request) struct DeclaredKeys {
+    by_flag: BTreeMap<String, u64>,
+    /// When `dta request new-key` has generated the key.
+    at_generation: BTreeMap<String, u64>,
+}
 
 impl DeclaredKeys {
-    /// If the directories disagree, the later time counts.
-    pub(super) fn read(directories: &[PathBuf]) -> Result<Self> {
+    /// Reads the declarations in these directories, and the one beside `key_file`.
+    pub(super) fn read(directories: &[PathBuf], key_file: Option<&Path>) -> Result<Self> {
+        let in_directories = directories.iter().map(|it| it.join(DECLARED_KEYS_FILE));
+        Ok(Self {
+            by_flag: Self::read_files(in_directories)?,
+            at_generation: Self::read_files(key_file.map(Self::file_beside))?,
+        })
+    }
+
+    /// The file that declares a generated key. It is not in `seen_dir`, because that directory is not known yet, and
+    /// must belong to the user who will sign with the key.
+    pub(in crate::commands::request) fn file_beside(key_file: &Path) -> PathBuf {
+        key_file.with_extension("declared")
+    }
+
+    /// Declares a key that was just generated.
+    pub(in crate::commands::request) fn add_generated(key_file: &Path, keyid: &str) -> Result {
+        let text = line(keyid, unix_seconds());
+        let file = Self::file_beside(key_file);
+        Ok(files::replace(
+            &file,
+            text.as_bytes(),
+            FileVisibility::Public,
+        )?)
+    }
+
+    /// If the files disagree, the later time counts.
+    fn read_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
-        for file in directories
-            .iter()
-            .map(|it| it.join(DECLARED_KEYS_FILE))
-            .filter(|file| file.exists())
-        {
+        for file in paths.into_iter().filter(|file| file.exists()) {
             let text = files::read_text(&file, MAX_FILE_LEN)?;
             for (number, line) in (1..)
                 .zip(text.lines())
@@ -45,7 +70,7 @@ impl DeclaredKeys {
             }
         }
 
-        Ok(Self(all))
+        Ok(all)
     }
 
     /// A key that is declared already keeps its time.
@@ -55,12 +80,9 @@ impl DeclaredKeys {
                 .remedy_is("`dta request key` prints the key id on its `signing key` line"));
         }
 
-        let mut all = Self::read(&[directory.to_owned()])?.0;
+        let mut all = Self::read_files([directory.join(DECLARED_KEYS_FILE)])?;
         all.entry(keyid.to_owned()).or_insert_with(unix_seconds);
-        let line = |(keyid, since): (&String, &u64)| {
-            format!("{keyid} {}\n", Timestamp::from_unix_millis(since * 1_000))
-        };
-        let text = String::from_iter(all.iter().map(line));
+        let text = String::from_iter(all.iter().map(|(keyid, since)| line(keyid, *since)));
 
         low_level::create_directories(directory, NewFileOwner::DirectoryOwner)
             .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
@@ -70,13 +92,20 @@ impl DeclaredKeys {
         )
     }
 
+    /// A generated key has signed nothing before its declaration, so that declaration covers all its requests.
     pub(super) fn since(&self, keyid: &str) -> Option<u64> {
-        self.0.get(keyid).copied()
+        let generated = self.at_generation.get(keyid).map(|_| 0);
+        self.by_flag.get(keyid).copied().or(generated)
     }
 
     pub(super) fn earliest(&self) -> Option<u64> {
-        self.0.values().min().copied()
+        let all = self.by_flag.values().chain(self.at_generation.values());
+        all.min().copied()
     }
+}
+
+fn line(keyid: &str, since: u64) -> String {
+    format!("{keyid} {}\n", Timestamp::from_unix_millis(since * 1_000))
 }
 
 fn parse(line: &str) -> Option<(&str, u64)> {
