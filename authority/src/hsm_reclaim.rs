@@ -59,6 +59,7 @@ impl Controller {
 
         let pause = shared.checkpointer.pause_storing();
         let reclaimed = tokens.take_ownership(&shared.owner, chain)?;
+        shared.owner.begin_tenure();
         drop(pause);
 
         // The status may still report a write that was refused while the token was taken.

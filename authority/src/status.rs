@@ -229,6 +229,9 @@ impl StatusTracker {
             LogState::Failed => NotIssuingReason::Failed,
             LogState::Displaced => NotIssuingReason::JournalDisplaced,
             _ if self.state_displaced.load(Ordering::Relaxed) => NotIssuingReason::StateDisplaced,
+            _ if self.owner.has_lost_a_token(&lock(&self.sealed_state).chain) => {
+                NotIssuingReason::HsmTaken
+            }
             LogState::DiskFull => NotIssuingReason::DiskFull,
             LogState::ClockFault => NotIssuingReason::ClockFault,
             _ if self.log.unsigned_for() > *lock(&self.max_unsigned) => NotIssuingReason::Unsigned,
@@ -358,6 +361,7 @@ impl StatusTracker {
             hsms: probe::statuses(&chain.current().hsm_keys, outcomes),
             // After a restart, a lost seal key or a damaged database would prevent the next unlock.
             must_keep_running: rescue.is_some()
+                || blocked == Some(NotIssuingReason::HsmTaken)
                 || (is_unlocked && self.conditions.is_degraded(ConditionSource::StateCheck)),
             restored_from: self.restored_from(),
             audit: AuditLogReport {

@@ -243,8 +243,12 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
     {
         // The HSM signs the checkpoints.
         let of_hsm = hsm_remedy.filter(|_| blocked == NotIssuingReason::Unsigned);
+        let exit = match blocked {
+            NotIssuingReason::HsmTaken => ExitKind::Hsm,
+            _ => ExitKind::AuditBlocked,
+        };
         return failed(
-            ExitKind::AuditBlocked,
+            exit,
             &format!("{}, so nothing is issued", blocked.description()),
             of_hsm.unwrap_or(blocked.remedy()),
         );

@@ -286,6 +286,7 @@ mod tests {
             manifest: Hex([1; 32]),
             signed: Vec::new(),
             transcript: None,
+            token: None,
             generation: 3,
             roots: audit::RegistryRoots::default(),
             operator: 0.into(),

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::AuditLog;
+use audit::{AuditLog, LoggedToken};
 use base::{Error, ExitKind, Result};
 use hsm_client::{HsmClient, HsmError, HsmTimeouts, PinnedHsmConnection};
 use quorum::{HsmKey, ManifestChain, NodeKey};
@@ -59,6 +59,34 @@ impl OtherHsms {
         Self {
             sockets: more.chain(self.sockets.iter().cloned()).collect(),
         }
+    }
+
+    /// How the manifest's tokens behind `in_use` and these sockets describe themselves. Omits those that do not answer.
+    pub(crate) fn describe_tokens(
+        &self,
+        chain: &ManifestChain,
+        in_use: &NodeHsm,
+    ) -> Vec<LoggedToken> {
+        let mut answers = vec![in_use.client().token_info()];
+        for socket in &self.sockets {
+            answers.push(HsmClient::new(socket, SHORT_TIMEOUTS).token_info());
+        }
+
+        let describe = |key: &HsmKey| {
+            let mut infos = answers.iter().flatten();
+            let info = infos.find(|info| info.serial == key.hsm.as_str())?;
+            Some(LoggedToken {
+                hsm: info.serial.clone(),
+                manufacturer: info.manufacturer.clone(),
+                model: info.model.clone(),
+            })
+        };
+        chain
+            .current()
+            .hsm_keys
+            .iter()
+            .filter_map(describe)
+            .collect()
     }
 
     /// Returns a connection on which `member` has proved its identity.

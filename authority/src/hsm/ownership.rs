@@ -6,6 +6,9 @@
 //!
 //! Any copy of the disk can start an authority, but only M holders can unlock one. So a sealed authority writes nothing to
 //! a token, and destroys nothing there.
+//!
+//! An unlocked authority that has lost a token may have missed revocations at the other machine. So it issues nothing
+//! until root reclaims the token. It stays unlocked, because its memory may hold the only live secrets.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +34,17 @@ pub(crate) struct HsmOwner {
     may_write: AtomicBool,
     /// Seal keys of a later epoch that are no sign of another owner: our own reshare's, and those that a reclaim found.
     ignored_keys: Mutex<Vec<String>>,
+    tenure: Mutex<OwnershipTenure>,
+}
+
+/// The time from an unlock or a reclaim to the next lock or reclaim.
+#[derive(Default)]
+struct OwnershipTenure {
+    /// Counts the tenures, so that a comparison that began before a reclaim does not undo it.
+    number: u64,
+    /// The length of the longest chain of manifests that a token has contradicted. A comparison that overlaps our own
+    /// reshare has an outdated chain, and its contradiction means nothing.
+    contradicted_chain: usize,
 }
 
 impl HsmOwner {
@@ -42,6 +56,7 @@ impl HsmOwner {
             log: Arc::clone(log),
             may_write: AtomicBool::new(false),
             ignored_keys: Mutex::default(),
+            tenure: Mutex::default(),
         }
     }
 
@@ -57,6 +72,19 @@ impl HsmOwner {
     /// Call as the last step of a lock.
     pub(crate) fn forbid_writes(&self) {
         self.may_write.store(false, Ordering::Release);
+        self.begin_tenure();
+    }
+
+    /// Forgets that a token was taken. Call after a reclaim.
+    pub(crate) fn begin_tenure(&self) {
+        let mut tenure = lock(&self.tenure);
+        tenure.number += 1;
+        tenure.contradicted_chain = 0;
+    }
+
+    /// Whether a token of `chain`, the current one, was found taken since the unlock or the last reclaim.
+    pub(crate) fn has_lost_a_token(&self, chain: &ManifestChain) -> bool {
+        lock(&self.tenure).contradicted_chain >= chain.manifests().len()
     }
 
     pub(crate) fn ignore_seal_key(&self, seal_key: &str) {
@@ -73,13 +101,24 @@ impl HsmOwner {
         chain: &ManifestChain,
         key: &HsmKey,
     ) -> Result<AnchorCheck, HsmTokenError> {
+        let began_in = lock(&self.tenure).number;
+        let counts = self.may_write() && chain.current().hsm_keys.contains(key);
+
         let ignored_keys = lock(&self.ignored_keys).clone();
         let compare = || -> Result<_, HsmTokenError> {
             let anchor = compare_anchor_ignoring(client, chain, key, &ignored_keys)??;
             compare_log(client, chain, &self.log)?;
             Ok(anchor)
         };
-        compare().map_err(HsmTokenError::or_taken)
+        let outcome = compare().map_err(HsmTokenError::or_taken);
+
+        if counts && matches!(outcome, Err(HsmTokenError::Taken(_))) {
+            let mut tenure = lock(&self.tenure);
+            if tenure.number == began_in {
+                tenure.contradicted_chain = tenure.contradicted_chain.max(chain.manifests().len());
+            }
+        }
+        outcome
     }
 
     /// Checks that no other machine has taken the HSM in use. Unlike [`HsmOwner::verify_in_use`], this works while sealed.

@@ -10,6 +10,7 @@ use audit::{AuditLog, OpenLogError};
 use base::error::error_chain;
 use hsm_client::{HsmClient, HsmError, HsmTimeouts, HsmTokenId};
 use operator_protocol::log_names::check_hsm_checkpoint;
+use operator_protocol::operator::NotIssuingReason;
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::{AnchorError, HsmUnwrapError, checkpoint_label, compare_anchor, seal_key};
 use thiserror::Error;
@@ -29,12 +30,6 @@ pub(crate) const MAYBE_REPLACED_REMEDY: &str = "this machine may have been repla
     this machine off. If this machine was rolled back to a snapshot, its backup folder was rolled back too. In that \
     case, restore from your off-site backup: `dta restore COPY --replace --log-is-lost`. For these cases, and if a \
     practice restore has claimed the HSM by mistake, see docs/reference/operations/troubleshooting.md";
-
-/// The remedy for an unlocked authority whose token is taken. Its memory may hold the only live secrets.
-const TAKEN_REMEDY: &str = "Do not restart or lock the authority. If you know that this machine was rolled back to a snapshot, restore from \
-    your off-site backup: `dta restore COPY --replace --log-is-lost` (docs/reference/operations/troubleshooting.md). \
-    Otherwise keep both machines' files, and find out which machine customers use. If they use this machine, stop the \
-    other machine and run `dta hsm reclaim` (docs/reference/operations/troubleshooting.md)";
 
 /// The remedy for an unlocked authority whose seal key is lost.
 const SEAL_KEY_LOST_REMEDY: &str = "Do not restart or lock the authority. Reshare now with `dta reshare`, because that generates a new seal key. A reshare needs every \
@@ -216,7 +211,7 @@ impl HsmTokenError {
     /// What saves an authority that is still unlocked, if this error would keep it from being unlocked again.
     pub(crate) fn rescue_remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Taken(_) => Some(TAKEN_REMEDY),
+            Self::Taken(_) => Some(NotIssuingReason::HsmTaken.remedy()),
             Self::SealKeyLost(_) => Some(SEAL_KEY_LOST_REMEDY),
             _ => None,
         }

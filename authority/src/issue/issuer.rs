@@ -529,6 +529,7 @@ impl ShareIssuer {
                 // key in order to revoke.
                 Some(
                     NotIssuingReason::Unsigned
+                    | NotIssuingReason::HsmTaken
                     | NotIssuingReason::ClockFault
                     | NotIssuingReason::Stalled,
                 ) if is_from_a_client(head) => Ok(()),

@@ -26,6 +26,9 @@ const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a customer's failed query of the log is repeated, to see whether its tile was repaired.
 const TILE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How often an unlocked authority checks that no other machine has taken one of its tokens.
+const TOKEN_PROBE_INTERVAL: Duration = Duration::from_secs(60);
+
 /// A disk stall shorter than this gets no `outage` entry.
 const LONG_STALL: Duration = Duration::from_secs(10);
 /// The pause after failing to reload nonces, because every attempt reads whole shards.
@@ -49,6 +52,7 @@ impl PeriodicTasks {
             () = self.refusal_log_loop() => {}
             () = self.watch_for_outages() => {}
             () = self.watch_clock() => {}
+            () = self.watch_tokens() => {}
             () = self.watch_unreadable_tile() => {}
             () = shutdown.requested() => {}
         }
@@ -217,7 +221,9 @@ impl PeriodicTasks {
             .div_ceil(1000);
 
         match blocked {
-            NotIssuingReason::StateDisplaced | NotIssuingReason::Unsigned => {}
+            NotIssuingReason::StateDisplaced
+            | NotIssuingReason::HsmTaken
+            | NotIssuingReason::Unsigned => {}
             NotIssuingReason::Stalled if seconds >= LONG_STALL.as_secs() => {}
             // The log records the other outages itself.
             _ => return,
@@ -241,6 +247,16 @@ impl PeriodicTasks {
                 tokio::time::sleep(NONCE_RELOAD_PAUSE).await;
             }
             tokio::time::sleep(CHECKPOINT_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Notices a token that is taken, even if nobody asks for the status or the metrics.
+    async fn watch_tokens(&self) {
+        loop {
+            tokio::time::sleep(TOKEN_PROBE_INTERVAL).await;
+            if self.issuer.status().owner.may_write() {
+                run_blocking(self.clone(), |this| this.issuer.status().probe_hsms()).await;
+            }
         }
     }
 

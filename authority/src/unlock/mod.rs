@@ -9,7 +9,7 @@ pub(crate) mod phase;
 pub(crate) mod share_collection;
 pub(crate) mod vault;
 
-use audit::{AuditEvent, LogKey, LoggedPowers, RegistryRoots};
+use audit::{AuditEvent, LogKey, LoggedPowers, LoggedToken, RegistryRoots};
 use base::Hex;
 use base::error::error_chain;
 use operator_protocol::log_names::{logged_sets, manifest_powers};
@@ -225,12 +225,18 @@ impl Controller {
             manifest_powers(controller.state.chain().current())
         });
 
+        let shared = &self.shared;
+        let tokens = shared
+            .other_hsms
+            .describe_tokens(controller.state.chain(), &shared.token);
+
         self.log(unlocked_event(
             unlocking,
             generation,
             root,
             log_key_check,
             powers,
+            tokens,
         ))?;
         self.shared.checkpointer.ensure_log_signed()?;
         controller.state.set_unlock_session(session);
@@ -293,6 +299,7 @@ fn unlocked_event(
     root: [u8; 32],
     log_key_check: Hex<32>,
     powers: LoggedPowers,
+    tokens: Vec<LoggedToken>,
 ) -> AuditEvent {
     AuditEvent::Unlocked {
         session: unlocking.id(),
@@ -302,6 +309,7 @@ fn unlocked_event(
         registry: Some(Hex(root)),
         log_key_check: Some(log_key_check),
         powers: Some(Box::new(powers)),
+        tokens,
     }
 }
 

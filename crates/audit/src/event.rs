@@ -13,8 +13,9 @@ use serde_json::Value;
 use strum::{EnumDiscriminants, EnumString, IntoStaticStr, VariantNames};
 
 pub use crate::event_fields::{
-    CustomerChange, DestroyedSealKey, HsmEvent, IssuanceRequestFields, LoggedHolder, LostSealKey,
-    OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo, SignedRequestFields,
+    CustomerChange, DestroyedSealKey, HsmEvent, IssuanceRequestFields, LoggedHolder, LoggedToken,
+    LostSealKey, OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo,
+    SignedRequestFields,
 };
 use crate::{Hash, Hex, IdentityTag, LoggedPowers, Timestamp};
 
@@ -162,6 +163,9 @@ pub enum AuditEvent {
         /// The three sets, as the state directory has them. An upgraded D-TA first records them here.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         powers: Option<Box<LoggedPowers>>,
+        /// The tokens of the manifest that answered.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tokens: Vec<LoggedToken>,
     },
     /// Unlocking failed despite enough shares. The authority is still sealed.
     UnlockFailed {

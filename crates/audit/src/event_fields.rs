@@ -1,5 +1,7 @@
 //! Fields that several events share.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Hash, Hex};
@@ -53,12 +55,42 @@ pub struct HsmEvent {
     /// SHA-256 of the transcript of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcript: Option<Hash>,
+    /// The token, if the transcript describes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<Box<LoggedToken>>,
     /// The registry's new generation.
     pub generation: u64,
     #[serde(flatten)]
     pub roots: RegistryRoots,
     #[serde(flatten)]
     pub operator: OperatorIdentity,
+}
+
+/// An HSM's token, as it describes itself (`C_GetTokenInfo`). Nothing proves that description.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LoggedToken {
+    /// The HSM's serial number.
+    pub hsm: String,
+    pub manufacturer: String,
+    pub model: String,
+}
+
+impl LoggedToken {
+    /// Whether the token is SoftHSM2, whose keys are files.
+    pub fn is_softhsm(&self) -> bool {
+        self.model.starts_with("SoftHSM")
+    }
+}
+
+/// The token's maker and model.
+impl fmt::Display for LoggedToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} by {}", self.model, self.manufacturer)?;
+        if self.is_softhsm() {
+            f.write_str(", which keeps its keys in files and is only for a trial")?;
+        }
+        Ok(())
+    }
 }
 
 /// A seal key that was destroyed on an HSM.

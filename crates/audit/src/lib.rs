@@ -77,8 +77,8 @@ pub use entry_trust::EntryTrust;
 pub use error::{AppendError, CheckpointError, MISSING_ANCHOR_REMEDY, OpenLogError};
 pub use event::{
     AuditEvent, CustomerChange, DestroyedSealKey, EventName, HsmEvent, IssuanceRequestFields,
-    LoggedHolder, LostSealKey, OperatorIdentity, RefusedRequestFields, RegistryRoots, ShareSetInfo,
-    SignedRequestFields,
+    LoggedHolder, LoggedToken, LostSealKey, OperatorIdentity, RefusedRequestFields, RegistryRoots,
+    ShareSetInfo, SignedRequestFields,
 };
 pub use failure_latch::FailureLatch;
 pub use identity_tag::{IdentityTag, LogKey};

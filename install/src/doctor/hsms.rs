@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use audit::LoggedToken;
 use ceremony::cli::MISSING_GROUP_REMEDY;
-use hsm::{HsmChildProcess, HsmClient, HsmError};
+use hsm::{HsmChildProcess, HsmClient, HsmError, HsmTokenInfo};
 use operator_protocol::operator::{HsmCheckpointStatus, HsmHealth, StatusReport};
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker};
@@ -59,7 +60,8 @@ impl InstanceChecker<'_> {
 
         let token = token.map_err(explained);
         if let Some(token) = self.ok_or_record(TOPIC, token) {
-            self.record_ok(TOPIC, format!("logged in to token {}", token.id()));
+            let what = format!("logged in to token {}: {}", token.id(), make_of(token));
+            self.record_ok(TOPIC, what);
         }
     }
 
@@ -77,11 +79,23 @@ impl InstanceChecker<'_> {
             self.check_hsm_checkpoint(status);
         }
 
-        // The other spares are degraded conditions.
-        for spare in status.spares() {
-            if spare.state == HsmHealth::Ready {
-                self.record_ok(TOPIC, format!("the spare HSM {}", spare.describe()));
-            }
+        // An HSM that is not ready is a failure above, or a degraded condition.
+        for hsm in &status.hsms {
+            let role = match hsm.in_use {
+                _ if hsm.state != HsmHealth::Ready => continue,
+                false => "spare",
+                true if self.uses_another_hsm_config() => "active",
+                true => continue,
+            };
+
+            let token = hsm.socket.as_ref().and_then(|socket| {
+                HsmClient::connect(Path::new(socket))
+                    .ok()?
+                    .token_info()
+                    .ok()
+            });
+            let make = token.map_or_else(|| "its make cannot be read".to_owned(), make_of);
+            self.record_ok(TOPIC, format!("the {role} HSM {}; {make}", hsm.describe()));
         }
     }
 
@@ -113,4 +127,14 @@ pub(super) fn refresh_tokens(config: &authority::Config) {
             scope.spawn(move || HsmClient::connect(socket)?.refresh());
         }
     });
+}
+
+/// The token's maker and model, in the words of the auditor's report.
+fn make_of(token: HsmTokenInfo) -> String {
+    let token = LoggedToken {
+        hsm: token.serial,
+        manufacturer: token.manufacturer,
+        model: token.model,
+    };
+    token.to_string()
 }

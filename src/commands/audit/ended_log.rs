@@ -1,27 +1,60 @@
 //! A log that has ended for a customer, a follower or a holder, because they have accepted a new one in its place.
 //!
-//! An honest restore ends a log too, so an ended log fails no command. But the operators may have talked somebody into
-//! accepting a rewritten log, so the auditor is shown all that is left of the old one.
+//! An honest restore ends a log too. But the operators may have talked somebody into accepting a rewritten log, so the
+//! auditor is shown all that is left of the old one, and no check passes until the auditor accepts that loss too.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use audit::files::printable_path;
 use audit::{Checkpoint, InvalidCheckpointError, SignedNoteError, TreeHead, VerifierKey};
 use auditor::{BuildProofError, ConsistencyProof};
-use base::error::error_chain;
+use base::error::{error_chain, refused};
 use base::plural::pluralise;
+use base::{Hash, Hex, sha256};
 use serde_json::{Value, json};
 
 use super::entry_counts::entries;
 use super::input_files;
 use super::seen_dir::{self, ForkProofFile};
 
+/// The losses of a log for which the auditor has an explanation.
+#[derive(Debug, clap::Args)]
+pub(super) struct AcceptedRestores {
+    /// Accept that a restore or a recovery has replaced an earlier log in --seen. The refusal shows the id
+    /// (repeatable).
+    #[arg(long = "accept-restore", value_name = "ID", requires = "seen")]
+    accepted_restores: Vec<Hex<8>>,
+}
+
+impl AcceptedRestores {
+    /// Refuses unless the auditor has named each of these logs.
+    pub(super) fn ensure_cover(&self, ended: &[EndedLogEvidence]) -> base::Result {
+        let mut ids = BTreeSet::from_iter(ended.iter().map(EndedLogEvidence::id));
+        ids.retain(|id| !self.accepted_restores.contains(id));
+        if ids.is_empty() {
+            return Ok(());
+        }
+
+        let what = format!(
+            "this log has replaced {} in --seen, so signed entries may be gone",
+            pluralise(ids.len(), "earlier log")
+        );
+        let flags = String::from_iter(ids.iter().map(|id| format!(" --accept-restore {id}")));
+        Err(refused(what).remedy_is(format!(
+            "ask the operators which restore or recovery explains this. If one does, pass{flags}"
+        )))
+    }
+}
+
 /// The evidence that somebody has stored of a log that has ended.
 pub(super) struct EndedLogEvidence {
     /// A folder in `old-logs`, or a holder's checkpoint file.
     location: PathBuf,
+    /// The hashes of the folder's name and of each note, valid or not.
+    contents: BTreeSet<Hash>,
     /// The checkpoints with a valid signature, each with its file.
     checkpoints: Vec<(PathBuf, TreeHead)>,
     forks: Vec<ProvedFork>,
@@ -51,6 +84,9 @@ impl EndedLogEvidence {
     /// Reads a folder in `old-logs`.
     pub(super) fn from_folder(folder: &Path, key: &VerifierKey) -> io::Result<Self> {
         let mut ended = Self::new(folder);
+        let name = folder.file_name().unwrap_or_default();
+        ended.contents.insert(sha256(name.as_encoded_bytes()));
+
         for file in seen_dir::evidence_files(folder, key.origin())? {
             if let Err(error) = ended.read(&file, key) {
                 ended.damage.push(error_chain(&error));
@@ -70,6 +106,13 @@ impl EndedLogEvidence {
 
     pub(super) fn location(&self) -> &Path {
         &self.location
+    }
+
+    /// Names this evidence wherever it is copied to. A later loss has other evidence, so no earlier acceptance covers it.
+    fn id(&self) -> Hex<8> {
+        let contents = Vec::from_iter(self.contents.iter().flat_map(|hash| hash.0));
+        let hash = sha256(&contents).0;
+        Hex(std::array::from_fn(|at| hash[at]))
     }
 
     /// Compares the checkpoints with the tiles of the log in `directory`, which is verified up to `signed`.
@@ -122,6 +165,7 @@ impl EndedLogEvidence {
     fn new(location: &Path) -> Self {
         Self {
             location: location.to_owned(),
+            contents: BTreeSet::new(),
             checkpoints: Vec::new(),
             forks: Vec::new(),
             unknown_key_count: 0,
@@ -156,6 +200,7 @@ impl EndedLogEvidence {
 
     /// Takes a signed note from this file. Returns its tree head if the signature is valid.
     fn add(&mut self, file: &Path, note: &str, key: &VerifierKey) -> Option<TreeHead> {
+        self.contents.insert(sha256(note.as_bytes()));
         match Checkpoint::open(note, key) {
             Ok(checkpoint) => {
                 self.checkpoints.push((file.to_owned(), checkpoint.head()));
@@ -186,7 +231,7 @@ impl EndedLogComparison<'_> {
         format!("ACCEPTED: a new log replaces the one in {location}")
     }
 
-    /// What is left of the old log, and what the auditor should do, in lines.
+    /// What is left of the old log, in lines.
     pub(super) fn evidence(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for fork in &self.ended.forks {
@@ -217,7 +262,10 @@ impl EndedLogComparison<'_> {
             // The reason names a file, and somebody else chose that name.
             lines.push(format!("NOT CHECKED: {}", printable_path(Path::new(why))));
         }
-        lines.push("ask the operators which restore or recovery explains this".to_owned());
+        lines.push(format!(
+            "its id for --accept-restore is {}",
+            self.ended.id()
+        ));
         lines
     }
 
@@ -239,6 +287,7 @@ impl EndedLogComparison<'_> {
         };
 
         json!({
+            "id": self.ended.id(),
             "path": text(&self.ended.location),
             "forks": Vec::from_iter(self.ended.forks.iter().map(fork)),
             "lost": self.lost.map(lost),

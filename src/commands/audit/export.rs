@@ -10,6 +10,7 @@ use base::files::{self, DraftFile, FileVisibility};
 use cli_support::output::{is_json, print_json};
 use serde_json::{Map, Value, json};
 
+use super::ended_log::AcceptedRestores;
 use super::entry_counts;
 use super::filter::FilterArgs;
 use super::json_path::lossy_path;
@@ -30,6 +31,8 @@ pub(crate) struct ExportArgs {
     /// checkpoint covers, and is read up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    #[command(flatten)]
+    restores: AcceptedRestores,
     /// ndjson: the entries byte for byte, one per line. csv: a table for spreadsheets.
     #[arg(long, value_enum, default_value_t = ExportFormat::Ndjson)]
     format: ExportFormat,
@@ -59,7 +62,8 @@ pub(super) fn export(args: ExportArgs) -> Result {
     let draft = DraftFile::new(&args.out, FileVisibility::Secret)?;
     let failed = |error| draft.write_error(error);
     let mut out = BufWriter::new(draft.file());
-    let mut entries = open_signed_entries(&log, &key, &args.what.shard, &args.seen)?;
+    let mut entries =
+        open_signed_entries(&log, &key, &args.what.shard, &args.seen, &args.restores)?;
     if args.format == ExportFormat::Csv {
         let head = csv::line(COLUMNS);
         out.write_all(head.as_bytes()).map_err(failed)?;

@@ -14,6 +14,7 @@ use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use super::ended_log::AcceptedRestores;
 use super::input_files::{self, MAX_IDENTITY_FILE};
 use super::log_location::LogLocationArgs;
 use super::log_reading::{
@@ -38,6 +39,8 @@ pub(crate) struct FindArgs {
     /// checkpoint covers, and is read up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    #[command(flatten)]
+    restores: AcceptedRestores,
     /// The log key that `dta audit export-key` wrote.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
@@ -70,7 +73,7 @@ pub(super) fn find(args: FindArgs) -> Result {
         file.key.tag(&point.to_compressed())
     });
 
-    let mut entries = open_signed_entries(&log, &vkey, &args.shard, &args.seen)?;
+    let mut entries = open_signed_entries(&log, &vkey, &args.shard, &args.seen, &args.restores)?;
     let mut found = IdentityMatches::default();
     let mut commitment = LogKeyCommitments::default();
     let mut bar = VerifyProgressBar::default();

@@ -8,6 +8,7 @@ use base::{Error, ExitKind, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
+use super::ended_log::AcceptedRestores;
 use super::entry_counts::{self, entries};
 use super::seen_checkpoints;
 
@@ -68,8 +69,9 @@ pub(super) fn open_signed_entries(
     key: &VerifierKey,
     shards: &[PathBuf],
     seen: &[PathBuf],
+    accepted: &AcceptedRestores,
 ) -> Result<SignedEntries> {
-    let seen = seen_checkpoints::read(seen, key)?;
+    let seen = seen_checkpoints::read(seen, accepted, key)?;
     let entries = SignedEntries::open(log, key, shards).map_err(read_error_with(shards))?;
 
     let begin = entries.first_index();

@@ -11,7 +11,7 @@ use ceremony::unlock::{HolderCheckpointFileError, HolderCheckpointStore, checkpo
 use cli_support::terminal_io;
 use quorum::AuthorityId;
 
-use super::ended_log::EndedLogEvidence;
+use super::ended_log::{AcceptedRestores, EndedLogEvidence};
 use super::input_files;
 use super::seen_dir::{self, ForkProofFile};
 
@@ -33,9 +33,16 @@ struct UnverifiedNotes {
     ended: Vec<EndedLogEvidence>,
 }
 
-/// Reads the checkpoints that the log must contain, each with its file name. Warns of each log that has ended.
-pub(super) fn read(paths: &[PathBuf], key: &VerifierKey) -> Result<Vec<(PathBuf, Checkpoint)>> {
-    Ok(read_all(paths, key)?.checkpoints)
+/// Reads the checkpoints that the log must contain, each with its file name. Refuses a log that has ended, unless it is
+/// in `accepted`.
+pub(super) fn read(
+    paths: &[PathBuf],
+    accepted: &AcceptedRestores,
+    key: &VerifierKey,
+) -> Result<Vec<(PathBuf, Checkpoint)>> {
+    let seen = read_all(paths, key)?;
+    accepted.ensure_cover(&seen.ended)?;
+    Ok(seen.checkpoints)
 }
 
 /// Reads all that these files and directories hold of the log. Warns of each log that has ended.

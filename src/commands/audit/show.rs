@@ -16,6 +16,7 @@ use cli_support::output::is_json;
 use cli_support::terminal_io;
 use serde_json::{Map, Value};
 
+use super::ended_log::AcceptedRestores;
 use super::entry_counts;
 use super::filter::FilterArgs;
 use super::log_location::{LogLocationArgs, missing_key};
@@ -38,6 +39,8 @@ pub(crate) struct AuditShowArgs {
     /// checkpoint covers, and is shown up to that checkpoint (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    #[command(flatten)]
+    restores: AcceptedRestores,
     /// Keep printing new entries, across shards, until interrupted.
     #[arg(long)]
     follow: bool,
@@ -62,7 +65,7 @@ pub(super) fn show(args: AuditShowArgs) -> Result {
 
     let source = match &key {
         Some(key) => {
-            let signed = open_signed_entries(log, key, shards, &args.seen)?;
+            let signed = open_signed_entries(log, key, shards, &args.seen, &args.restores)?;
             let mut bar = VerifyProgressBar::default();
             let opened = signed.verify_all(|progress| bar.update(progress));
             bar.clear();

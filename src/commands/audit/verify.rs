@@ -9,7 +9,7 @@ use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use serde_json::{Value, json};
 
-use super::ended_log::EndedLogComparison;
+use super::ended_log::{AcceptedRestores, EndedLogComparison};
 use super::entry_counts::{describe_signed, entries};
 use super::json_path::lossy_path;
 use super::log_location::LogLocationArgs;
@@ -28,6 +28,8 @@ pub(crate) struct AuditVerifyArgs {
     /// `dta audit follow`. The log must contain all entries that these checkpoints cover (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    #[command(flatten)]
+    restores: AcceptedRestores,
     /// A witness's public key. The witness must have cosigned one of the --seen checkpoints (repeatable).
     #[arg(long, value_name = "FILE", requires = "seen")]
     witness: Vec<PathBuf>,
@@ -90,6 +92,8 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         root: report.root,
     };
     let accepted = Vec::from_iter(seen.ended.iter().map(|old| old.compare(&log, Some(signed))));
+    let outcome =
+        ensure_plausible(report.impossible_count).and(args.restores.ensure_cover(&seen.ended));
 
     if is_json() {
         report.underived_tile = report.underived_tile.as_deref().map(lossy_path);
@@ -99,7 +103,7 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
 
         let mut fields =
             serde_json::to_value(&report).map_err(|error| Error::new(ExitKind::Failed, error))?;
-        fields["verified"] = report.impossible.is_empty().into();
+        fields["verified"] = outcome.is_ok().into();
         if !witnessed.is_empty() {
             fields["witnessed"] = witnessed.iter().map(CosignatureSummary::to_json).collect();
         }
@@ -108,11 +112,11 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         }
 
         print_json(&fields)?;
-        return ensure_plausible(report.impossible_count);
+        return outcome;
     }
 
     let read = entries(report.size - report.begin);
-    let verdict = if report.impossible.is_empty() {
+    let verdict = if outcome.is_ok() {
         "verified:"
     } else {
         "read:"
@@ -201,7 +205,7 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         println!("IMPOSSIBLE: entry {index}, {time}: {what}");
     }
 
-    ensure_plausible(report.impossible_count)
+    outcome
 }
 
 /// The largest checkpoint that a witness cosigned.

@@ -10,7 +10,7 @@ use super::end_to_end::issue_share;
 use super::losses::shell;
 use super::rig::{HOLDERS, HsmRig, INIT, assert_output, on_each_kind_of_token};
 use crate::common::consent::assert_unanswered;
-use crate::common::customer::TestCustomer;
+use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::process::{CommandOutput, ServerProcess, dta};
 use crate::common::pty::{Pty, PtyOptions};
 use crate::reshares::reshare_two_hsms::started_hsm;
@@ -232,7 +232,7 @@ fn a_clone_that_only_boots_changes_nothing(quirks: &str) {
 }
 
 #[test]
-fn a_replaced_machine_serves_on_and_changes_nothing_until_root_reclaims_the_token() {
+fn a_replaced_machine_issues_and_changes_nothing_until_root_reclaims_the_token() {
     for (quirks, log) in [("", "--log-is-lost"), ("zero-serial", "--audit copy/audit")] {
         let (mut rig, customer, share) = production_dta(quirks);
         let mut copy = SecondMachine::start(&rig, log);
@@ -242,7 +242,7 @@ fn a_replaced_machine_serves_on_and_changes_nothing_until_root_reclaims_the_toke
         let before = contents(&rig);
 
         assert_output(&rig.run(&["status"]), 5, &TAKEN);
-        assert_eq!(issue_share(&rig, &customer), share);
+        assert_eq!(customer.client_share(&rig.dta, &new_identity()).status, 503);
         assert_output(
             &rig.run(&["ceremony reshare --commit --out never"]),
             6,
@@ -283,6 +283,27 @@ fn a_replaced_machine_serves_on_and_changes_nothing_until_root_reclaims_the_toke
                 .any(|entry| entry["event"] == "hsm-reclaimed")
         );
     }
+}
+
+#[test]
+fn a_reclaim_resumes_issuing_without_an_unlock() {
+    let (rig, customer, share) = production_dta("");
+    let mut copy = SecondMachine::start(&rig, "--log-is-lost");
+    copy.unlock(&rig);
+    assert_eq!(copy.authority.terminate(), 0);
+
+    let status = rig.dta.status();
+    assert_eq!(
+        [&status["state"], &status["reason"]],
+        ["unlocked", "hsm-taken"]
+    );
+    let revocation = serde_json::json!({ "identity": new_identity() });
+    let revocation = customer.draft(&rig.dta, "/v1/revocations", &revocation);
+    assert_eq!(customer.send(&rig.dta, &revocation).status, 200);
+
+    rig.run(&["hsm reclaim --yes"]).ok();
+    rig.dta.wait_for_the_proxy();
+    assert_eq!(issue_share(&rig, &customer), share);
 }
 
 on_each_kind_of_token!(a_reshare_on_a_copy_is_survived_by_a_reclaim_and_a_reshare);

@@ -204,6 +204,7 @@ fn a_month(directory: &Path) -> String {
                 registry: None,
                 log_key_check: None,
                 powers: None,
+                tokens: Vec::new(),
             })
             .unwrap();
         }

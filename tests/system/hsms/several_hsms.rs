@@ -104,6 +104,10 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         printed.contains("second-holder-3 has signed the new manifest"),
         "{printed}"
     );
+    assert_eq!(
+        dta.last_event(&["hsm-added"])["token"]["model"],
+        "SoftHSM v2"
+    );
     let printed = dta.add_hsm(&second.socket(), "again", &[1, 3]).failed(6);
     assert!(
         printed.contains("already belongs to this D-TA"),

@@ -98,6 +98,16 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
     run_line(root, "backup east --root .").ok();
     doctor_says(&[], 0, "is served");
 
+    // Nobody must take a trial's token for a real HSM.
+    doctor_says(&[], 0, "SoftHSM v2");
+    let report = "audit report --log var/backups/dta/east/log --vkey ceremony/authority.vkey --out report.html";
+    run_line(root, report).ok();
+    let page = fs::read_to_string(root.join("report.html")).unwrap();
+    assert!(
+        page.contains("is SoftHSM v2 by SoftHSM project, which keeps its keys in files"),
+        "{page}"
+    );
+
     // Under Compose, the published port need not be that of `listen`.
     let file = root.join("etc/dta/east/proxy.toml");
     let published = format!("127.0.0.1:{port}");

@@ -20,6 +20,15 @@ fn verify_against(dta: &Dta, seen: &str) -> CommandOutput {
     ))
 }
 
+/// The flags that the refusal of a replaced log asks for.
+fn accepting(dta: &Dta, seen: &str) -> String {
+    let refusal = verify_against(dta, seen).failed(4);
+    let refusal = Vec::from_iter(refusal.split_whitespace()).join(" ");
+    assert_contains(&refusal, "so signed entries may be gone");
+    let (_, flags) = refusal.split_once("If one does, pass ").unwrap();
+    format!("{seen} {flags}")
+}
+
 #[test]
 fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_for_good() {
     let (mut dta, acme) = dta_with_customer();
@@ -64,7 +73,7 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     verify_against(&dta, &acme.arg("seen")).failed(4);
     verify_against(&dta, "shown.all").failed(4);
     // The holder has accepted the new log.
-    let printed = verify_against(&dta, &history).ok();
+    let printed = verify_against(&dta, &accepting(&dta, &history)).ok();
     assert_contains(&printed, "ACCEPTED: a new log");
     assert_contains(&printed, "this log does not contain the checkpoint of");
 
@@ -84,12 +93,15 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     assert_eq!(acme.sh("cat seen/old-logs/*/evidence-1/fork").ok(), fork);
     the_auditor_is_shown_the_accepted_fork(&dta, &acme);
 
+    let first = accepting(&dta, &acme.arg("seen"));
+
     // After a recovery no pinned key has signed the saved checkpoint. That must not stop a second acceptance.
     acme.sh("sed -i '2s/$/0/' seen/*.checkpoint").ok();
     assert_contains(acme.fetch().stderr, "does not contain a checkpoint");
     acme.request("accept-log --dta east --yes --without-reason")
         .ok();
-    let printed = verify_against(&dta, &acme.arg("seen")).ok();
+    // The auditor has accepted only the first loss.
+    let printed = verify_against(&dta, &accepting(&dta, &first)).ok();
     assert_contains(printed, "FORK: the D-TA signed");
 }
 
@@ -98,11 +110,14 @@ fn the_auditor_is_shown_the_accepted_fork(dta: &Dta, acme: &TestCustomer) {
     acme.sh("cp -a seen given").ok();
     let given = acme.arg("given");
     let accepted = || {
-        let printed = verify_against(dta, &format!("{given} --json")).ok();
-        printed.parse::<Value>().unwrap()["accepted"].take()
+        let output = verify_against(dta, &format!("{given} --json"));
+        let mut fields: Value = output.stdout.parse().unwrap();
+        assert_eq!((output.code, &fields["verified"]), (4, &json!(false)));
+        fields["accepted"].take()
     };
 
-    let printed = verify_against(dta, &given).ok();
+    let named = accepting(dta, &given);
+    let printed = verify_against(dta, &named).ok();
     assert_contains(&printed, &format!("replaces the one in {given}/old-logs/"));
     assert_contains(&printed, "this log does not contain the checkpoint of");
     assert_contains(&printed, "the proof is valid: ");
@@ -127,7 +142,9 @@ fn the_auditor_is_shown_the_accepted_fork(dta: &Dta, acme: &TestCustomer) {
         let fields: Value = output.stdout.parse().unwrap();
         (output.code, fields["accepted"][0].clone())
     };
-    assert_eq!(report("verified.html", ""), (0, first.clone()));
+    assert_eq!(report("replaced.html", ""), (4, first.clone()));
+    let flag = format!("--accept-restore {}", first["id"].as_str().unwrap());
+    assert_eq!(report("verified.html", &flag), (0, first.clone()));
     let (code, unverified) = report("refused.html", "--seen shown.all");
     assert_eq!((code, &unverified["forks"]), (4, &first["forks"]));
     assert_contains(
@@ -136,7 +153,8 @@ fn the_auditor_is_shown_the_accepted_fork(dta: &Dta, acme: &TestCustomer) {
     );
 
     let show = format!("dta audit show --log state/audit --vkey out/authority.vkey --seen {given}");
-    assert_contains(dta.sh(&show).stderr, "somebody has accepted a new log");
+    assert_contains(dta.sh(&show).failed(4), "somebody has accepted a new log");
+    dta.sh(&format!("{show} {flag}")).ok();
 
     // An auditor who names the old log's folder asks whether the log contains it. The proof alone says no.
     acme.sh("cd given/old-logs/*; rm -f *checkpoint evidence-1/*.checkpoint")
@@ -210,29 +228,56 @@ fn a_lost_or_damaged_file_hides_no_fork_and_stops_no_request() {
 }
 
 #[test]
+fn a_generated_key_is_watched_from_its_first_request() {
+    let (dta, acme) = dta_with_customer();
+    acme.request("log").ok();
+    acme.request_as_attacker(&dta);
+    assert_contains(acme.request("log").failed(4), "that you have not recorded");
+}
+
+#[test]
+fn an_unrecorded_request_with_another_undeclared_key_fails_the_check() {
+    let (dta, acme) = dta_with_customer();
+    acme.sh("mkdir other; cp *.toml *.pem other; dta request new-key --out other/customer.key")
+        .ok();
+    acme.add_key(
+        &dta,
+        &acme.arg("other/customer.pub"),
+        &["--role", "server-share"],
+    )
+    .ok();
+    acme.sh("cd other; dta request server-share").ok();
+    dta.wait_for_checkpoint();
+
+    let all = "log --since 2020-01-01";
+    assert_contains(acme.request(all).failed(1), "is not declared");
+    acme.request(&format!("{all} --allow-undeclared")).ok();
+    acme.request(&format!("{all} --seen-dir {:?}", acme.arg("other/seen")))
+        .ok();
+}
+
+#[test]
 fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is_explained() {
     let (dta, acme) = dta_with_customer();
+    // As if another tool had generated the key.
+    acme.sh("rm customer.declared").ok();
     acme.request_as_attacker(&dta);
     let keyid = acme.key.verifying_key().keyid();
     let (code, undeclared) = acme.statement("");
     assert_eq!(
         (code, &undeclared["cannot_tell"]),
-        (0, &json!({ &keyid: 1 }))
+        (1, &json!({ &keyid: 1 }))
     );
     assert_contains(
         acme.request("log --declare acme").failed(2),
         "is not a key id",
     );
-    let undeclared = format!("the signing key {keyid} was not registered with --declare");
-    assert_contains(
-        acme.request("log").stderr,
-        &format!("warning: {undeclared}"),
-    );
-    assert_contains(
-        acme.request("log --require-declared").failed(1),
-        &undeclared,
-    );
-    let declared = acme.request("log --declare --require-declared");
+    assert_contains(acme.request("log").failed(1), "--allow-undeclared=");
+    acme.request("log --allow-undeclared=another").failed(1);
+    acme.request(&format!("log --allow-undeclared={keyid}"))
+        .ok();
+    acme.request("log --allow-undeclared").ok();
+    let declared = acme.request("log --declare");
     assert!(!declared.stderr.contains("warning"), "{declared:?}");
     declared.ok();
 
@@ -280,8 +325,8 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
     // An acknowledgement covers only what was shown.
     acme.request("log --acknowledge").failed(4);
     // An alarm outranks a lost declaration.
-    let lost = "mv seen/declared-keys .; trap 'mv declared-keys seen' EXIT; dta request log --require-declared";
-    assert_contains(acme.sh(lost).failed(4), "was not registered with --declare");
+    let lost = "mv seen/declared-keys .; trap 'mv declared-keys seen' EXIT; dta request log";
+    assert_contains(acme.sh(lost).failed(4), "is not declared");
     dta.sh("dta lock").ok();
     assert_contains(acme.request("log").failed(4), "cannot be read");
     dta.unlock(&[1]);
@@ -329,6 +374,8 @@ fn a_command_with_sudo_leaves_no_file_of_root() {
 #[test]
 fn a_read_only_directory_stops_no_revocation_and_the_check_says_so() {
     let (mut dta, acme) = dta_with_customer();
+    // With a declared key, the alarm about the unrecorded revocation would come first.
+    acme.sh("rm customer.declared").ok();
     acme.fetch().ok();
     // A new response key cannot be saved either.
     dta.sh("dta lock").ok();
@@ -601,7 +648,9 @@ fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
     // The writer has derived a wider tile since.
     dta.wait_for_checkpoint();
     let (code, statement) = acme.statement("");
-    assert_eq!((code, &statement["unproved"]), (0, &Value::Null));
+    // Only the unrecorded revocation is left to explain.
+    assert_eq!((code, &statement["unproved"]), (4, &Value::Null));
+    assert_eq!(statement["unknown"].as_array().unwrap().len(), 1);
     assert!(!acme.evidence(&dta).join("unproved").exists());
 }
 

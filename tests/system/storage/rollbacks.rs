@@ -59,13 +59,6 @@ const CELLS: [(OlderPart, Moment, &str); 12] = [
     (OlderPart::Machine, Moment::Unlocked, "snapshot"),
 ];
 
-/// The one cell in which the revoked key works, and the threat model's words for it.
-const LIMIT: (OlderPart, Moment, &str) = (
-    OlderPart::Machine,
-    Moment::Unlocked,
-    "resumes from a memory snapshot",
-);
-
 /// A stopped D-TA with two saved moments: `older`, and `current`, in which the customer's key is revoked.
 struct RollbackFixture {
     dta: Dta,
@@ -186,11 +179,15 @@ impl RollbackFixture {
             OlderPart::Machine => self.load_tokens("current"),
         }
 
-        if part == OlderPart::Log && moment != Moment::Stopped {
-            wait_for("the authority to notice", || {
-                self.dta.status()["reason"] == "journal-displaced"
-            });
-        }
+        let reason = match (part, moment) {
+            (OlderPart::Log, Moment::Stopped) => return,
+            (OlderPart::Log, _) => "journal-displaced",
+            (OlderPart::Machine, Moment::Unlocked) => "hsm-taken",
+            _ => return,
+        };
+        wait_for("the authority to notice", || {
+            self.dta.status()["reason"] == reason
+        });
     }
 
     /// Does all that people would do to get the D-TA to issue, and returns what it told them.
@@ -238,8 +235,7 @@ impl RollbackFixture {
             let cell = format!("{part:?}, {moment:?}");
             self.roll_back(part, moment);
             let mut told = self.try_to_unlock();
-            let is_limit = (part, moment) == (LIMIT.0, LIMIT.1);
-            assert_eq!(self.serves_the_key(), is_limit, "{cell}: {told}");
+            assert!(!self.serves_the_key(), "{cell}: {told}");
 
             if self.dta.authority.is_some() {
                 // An unlocked authority serves from memory, and reads the file for the next backup.
@@ -251,9 +247,10 @@ impl RollbackFixture {
             }
             let told = Vec::from_iter(told.split_whitespace()).join(" ");
             assert!(told.contains(expected), "{cell}: {told}");
-            // A reclaim would erase the evidence.
+            // A reclaim would erase the evidence. Only a snapshot that resumes looks like a token that was taken.
             assert!(
-                is_limit || !told.contains("dta hsm reclaim"),
+                (part, moment) == (OlderPart::Machine, Moment::Unlocked)
+                    || !told.contains("dta hsm reclaim"),
                 "{cell}: {told}"
             );
 
@@ -299,9 +296,6 @@ fn check_deployment(name: &str, deployment: Deployment) -> RollbackFixture {
 #[test]
 fn with_one_hsm_no_rollback_goes_unnoticed() {
     check_deployment("one", Deployment::OneHsm);
-
-    let threat_model = fs::read_to_string("docs/design/threat-model.md").unwrap();
-    assert!(threat_model.contains(LIMIT.2));
 }
 
 #[test]

@@ -374,6 +374,11 @@ impl ChangeKind for OpenHsmChange {
         roots: RegistryRoots,
     ) -> AuditEvent {
         let transcript = &signed.transcript;
+        let token = transcript.token.as_ref().map(|token| audit::LoggedToken {
+            hsm: token.serial.clone(),
+            manufacturer: token.manufacturer.clone(),
+            model: token.model.clone(),
+        });
         let event = HsmEvent {
             hsm: transcript.hsm.hsm.to_string(),
             key: transcript.hsm.key_label.to_string(),
@@ -381,6 +386,7 @@ impl ChangeKind for OpenHsmChange {
             manifest: Hex(*manifest.hash().as_bytes()),
             signed: transcript.signed.iter().map(LoggedHolder::from).collect(),
             transcript: Some(signed.hash()),
+            token: token.map(Box::new),
             generation,
             roots,
             operator: transcript.operator.into(),

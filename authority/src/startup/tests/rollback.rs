@@ -49,6 +49,7 @@ fn a_state_that_is_behind_its_log_neither_starts_nor_reclaims() {
                 manifest: Hex([7; 32]),
                 signed: Vec::new(),
                 transcript: None,
+                token: None,
                 generation: state.generation().unwrap() + generations_behind,
                 roots: audit::RegistryRoots {
                     registry: Some(Hex(state.root().unwrap())),

@@ -23,6 +23,7 @@ fn change(transcript: Option<Hex<32>>) -> HsmEvent {
             },
         ],
         transcript,
+        token: None,
         generation: 12,
         roots: RegistryRoots::default(),
         operator: 1000.into(),

@@ -32,6 +32,7 @@ fn unlocked(log_key_check: Option<Hash>) -> AuditEvent {
         registry: None,
         log_key_check,
         powers: None,
+        tokens: Vec::new(),
     }
 }
 

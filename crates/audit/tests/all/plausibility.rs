@@ -36,6 +36,7 @@ pub fn unlocked(set: ShareSetInfo, holders: Vec<LoggedHolder>) -> AuditEvent {
         registry: None,
         log_key_check: None,
         powers: None,
+        tokens: Vec::new(),
     }
 }
 

@@ -170,6 +170,7 @@ fn only_a_signed_unlock_ends_a_restore_and_vouches_for_a_registry() {
             registry: Some(root),
             log_key_check: None,
             powers: None,
+            tokens: Vec::new(),
         };
         log.append_blocking(unlocked).unwrap();
         // A change without a root must not make the log forget the root that it knows.

@@ -80,6 +80,7 @@ fn every_event() -> Vec<AuditEvent> {
             registry: None,
             log_key_check: None,
             powers: None,
+            tokens: Vec::new(),
         },
         AuditEvent::CustomerAdded(customer_change("acme", 4)),
         AuditEvent::PolicyChanged {

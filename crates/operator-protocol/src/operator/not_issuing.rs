@@ -5,6 +5,7 @@ pub enum NotIssuingReason {
     Failed,
     JournalDisplaced,
     StateDisplaced,
+    HsmTaken,
     DiskFull,
     ClockFault,
     Stalled,
@@ -13,10 +14,11 @@ pub enum NotIssuingReason {
 }
 
 impl NotIssuingReason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Failed,
         Self::JournalDisplaced,
         Self::StateDisplaced,
+        Self::HsmTaken,
         Self::DiskFull,
         Self::ClockFault,
         Self::Stalled,
@@ -34,6 +36,7 @@ impl NotIssuingReason {
             Self::Failed => "failed",
             Self::JournalDisplaced => "journal-displaced",
             Self::StateDisplaced => "state-displaced",
+            Self::HsmTaken => "hsm-taken",
             Self::DiskFull => "disk-full",
             Self::ClockFault => "clock-fault",
             Self::Stalled => "stalled",
@@ -48,6 +51,9 @@ impl NotIssuingReason {
             Self::Failed => "the audit log cannot be written",
             Self::JournalDisplaced => "`audit/journal` was removed, moved or truncated",
             Self::StateDisplaced => "`state.db` or `state.db-wal` was removed, moved or truncated",
+            Self::HsmTaken => {
+                "another machine has claimed the HSM, or this machine is an older snapshot"
+            }
             Self::DiskFull => "the audit log's disk is full",
             Self::ClockFault => "the machine's clock has jumped",
             Self::Stalled => "the audit log's disk is not responding",
@@ -70,6 +76,12 @@ impl NotIssuingReason {
                 "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta \
                  backup` now. Then either restore a complete copy of the file and restart, or restore that backup \
                  with `dta restore`"
+            }
+            Self::HsmTaken => {
+                "Do not restart or lock the authority. If you know that this machine was rolled back to a snapshot, \
+                 restore from your off-site backup: `dta restore COPY --replace --log-is-lost`. Otherwise keep both \
+                 machines' files, and find out which machine customers use. If they use this machine, stop the other \
+                 machine and run `dta hsm reclaim` (docs/reference/operations/troubleshooting.md)"
             }
             Self::DiskFull => "free some space on that disk; issuing then resumes automatically",
             Self::ClockFault => {

@@ -1,9 +1,9 @@
 //! Gathers the report's facts in one pass over the log. Memory grows with the number of days, customers and manual
 //! actions, and up to a limit with the number of enrolled identities.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use audit::{EventName, LogEntry, Timestamp};
+use audit::{AuditEvent, EventName, LogEntry, LoggedToken, Timestamp};
 use auditor::ImpossibleEntry;
 use serde_json::{Map, Value};
 
@@ -222,6 +222,8 @@ pub(super) struct ReportFacts {
     pub(super) gaps: GapTable,
     pub(super) backups: BackupTable,
     pub(super) findings: ReportFindings,
+    /// The tokens that the log describes up to the period's end, except those that were removed before the period.
+    pub(super) tokens: BTreeSet<LoggedToken>,
     powers: PowerHistory,
     detector: AnomalyDetector,
     /// The finding for a change of HSMs that was opened in the period. A commit drops it, even after the period.
@@ -249,6 +251,7 @@ impl ReportFacts {
             gaps: GapTable::default(),
             backups: BackupTable::default(),
             findings: ReportFindings::default(),
+            tokens: BTreeSet::new(),
             powers: PowerHistory::default(),
             detector: AnomalyDetector::default(),
             uncommitted: None,
@@ -266,6 +269,7 @@ impl ReportFacts {
         }
         self.end = Some(entry.time);
         self.powers.apply(entry);
+        self.track_tokens(entry);
 
         let gap = self.uptime.apply(entry.event, entry.time);
         if let Some(gap) = &gap
@@ -325,6 +329,28 @@ impl ReportFacts {
         self.range = Some((first, entry.index));
         self.count(day, entry.event, &fields);
         self.list(entry, &fields);
+    }
+
+    fn track_tokens(&mut self, entry: &LogEntry<'_>) {
+        use EventName::{HsmAdded, HsmRemoved, Unlocked};
+
+        if !entry.is_one_of(&[Unlocked, HsmAdded, HsmRemoved])
+            || self.period.ends_before(entry.wall_time())
+        {
+            return;
+        }
+
+        let has_room = self.tokens.len() < MAX_ROWS;
+        match entry.event() {
+            Ok(AuditEvent::Unlocked { tokens, .. }) if has_room => self.tokens.extend(tokens),
+            Ok(AuditEvent::HsmAdded(added)) if has_room => {
+                self.tokens.extend(added.token.map(|token| *token));
+            }
+            Ok(AuditEvent::HsmRemoved(removed)) if self.period.starts_after(entry.wall_time()) => {
+                self.tokens.retain(|token| token.hsm != removed.hsm);
+            }
+            _ => {}
+        }
     }
 
     /// Records the impossible entries that verification found anywhere in the log. There are `count` in all, starting

@@ -32,7 +32,7 @@ use serde_json::json;
 use self::facts::{ReportFacts, ReportPeriod};
 use self::html::format_time;
 use self::page::{LogVerdict, ReportHeading};
-use super::ended_log::EndedLogComparison;
+use super::ended_log::{AcceptedRestores, EndedLogComparison};
 use super::filter::{parse_first_day, parse_last_day};
 use super::json_path::lossy_path;
 use super::log_location::LogLocationArgs;
@@ -54,6 +54,8 @@ pub(crate) struct AuditReportArgs {
     /// `dta audit follow`. The log must contain all entries that these checkpoints cover (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    #[command(flatten)]
+    restores: AcceptedRestores,
     /// The first day, such as 2026-11-01 (UTC) [default: 29 days before --to].
     #[arg(long, value_name = "DAY", value_parser = parse_first_day)]
     from: Option<Timestamp>,
@@ -81,6 +83,7 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
     let (log, key) = args.log.open(&args.shard)?;
     let seen = seen_checkpoints::read_all(&args.seen, &key)?;
     let known = seen.checkpoints;
+    let restores = args.restores.ensure_cover(&seen.ended);
 
     let mut facts = ReportFacts::new(period);
     let mut fields = json!({});
@@ -106,6 +109,7 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
             });
             impossible = report.impossible_count;
             match impossible {
+                0 if restores.is_err() => (LogVerdict::Replacement, None),
                 0 => (
                     LogVerdict::Verified {
                         checked,
@@ -141,11 +145,12 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
 
     if is_json() {
         fields["out"] = json!(lossy_path(&out));
-        fields["verified"] = (failure.is_none() && impossible == 0).into();
+        fields["verified"] = (failure.is_none() && impossible == 0 && restores.is_ok()).into();
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.findings.count().into();
         fields["findings"] = facts.findings.to_json();
         fields["powers"] = facts.powers().to_json();
+        fields["tokens"] = json!(facts.tokens);
         if !accepted.is_empty() {
             fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
         }
@@ -161,7 +166,7 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
     }
 
     failure.map_or_else(
-        || ensure_plausible(impossible),
+        || ensure_plausible(impossible).and(restores),
         |error| Err(read_error(error)),
     )
 }

@@ -49,6 +49,8 @@ pub(super) enum LogVerdict {
     },
     /// Well-formed and signed, but some entries cannot have happened.
     Impossible,
+    /// Valid, but it has replaced a log that the auditor has not accepted as lost.
+    Replacement,
     /// Verification failed for this reason.
     Refused(String),
 }
@@ -83,7 +85,7 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
             id: "powers",
             title: "Who holds which power",
             count: 0,
-            content: facts.powers().to_html(),
+            content: html! { (facts.powers().to_html()) (tokens(facts)) },
         },
     ];
     let sections = sections(heading, facts);
@@ -99,6 +101,9 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
                     @if facts.name.is_none() { p.origin { (UntrustedText(&heading.origin)) } }
                     (verdict(&heading.verdict, facts.findings.count()))
                     @for old in heading.accepted { (acceptance(old)) }
+                    @for token in facts.tokens.iter().filter(|token| token.is_softhsm()) {
+                        p.lack { "HSM " (UntrustedText(&token.hsm)) " is " (UntrustedText(&token.to_string())) "." }
+                    }
                     @for lack in facts.omissions() { p.lack { (lack) } }
                 }
                 main {
@@ -248,6 +253,12 @@ fn verdict(verdict: &LogVerdict, findings: u64) -> Markup {
                     }
                 }
             }
+            LogVerdict::Replacement => {
+                div.verdict.refused {
+                    strong { "The log has replaced another, and no restore explains that yet." }
+                    p { "Its format and signatures are valid. " (found) }
+                }
+            }
             LogVerdict::Refused(why) => {
                 div.verdict.refused {
                     strong { "The log does NOT verify." }
@@ -255,6 +266,21 @@ fn verdict(verdict: &LogVerdict, findings: u64) -> Markup {
                     p { "The rest of this page shows what was read up to that point, and proves nothing." }
                 }
             }
+        }
+    }
+}
+
+/// What each HSM says that it is.
+fn tokens(facts: &ReportFacts) -> Markup {
+    html! {
+        @for token in &facts.tokens {
+            p {
+                "HSM " (UntrustedText(&token.hsm)) " describes itself as " (UntrustedText(&token.model))
+                " by " (UntrustedText(&token.manufacturer)) "."
+            }
+        }
+        @if facts.tokens.is_empty() {
+            p { "The supplied entries do not record the HSMs' makers and models. The next unlock records them." }
         }
     }
 }

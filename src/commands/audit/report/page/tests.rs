@@ -310,3 +310,22 @@ fn a_log_of_very_many_customers_and_numbers_is_summed_up() {
     let page = page_of(&facts);
     assert!(page.contains(">(all other customers)</td>"));
 }
+
+#[test]
+fn a_token_that_is_added_after_the_period_is_not_listed() {
+    let token = |hsm: &str| audit::LoggedToken {
+        hsm: hsm.to_owned(),
+        manufacturer: "Acme".to_owned(),
+        model: "Vault".to_owned(),
+    };
+    let added = |hsm: &str| {
+        let mut event = one_of_each()["hsm-added"].clone();
+        if let audit::AuditEvent::HsmAdded(change) = &mut event {
+            change.token = Some(Box::new(token(hsm)));
+        }
+        event
+    };
+
+    let facts = november_facts([(1, added("within")), (31 * 24, added("later"))]);
+    assert_eq!(Vec::from_iter(facts.tokens), [token("within")]);
+}
