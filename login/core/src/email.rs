@@ -35,6 +35,10 @@ pub struct Sender {
 }
 
 impl EmailMessage {
+    pub fn recipient(&self) -> &str {
+        &self.to
+    }
+
     /// `None` for a user without a mail address.
     pub fn invitation(
         user: &User,

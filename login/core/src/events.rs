@@ -55,8 +55,10 @@ pub(crate) enum LoginEventKind {
     AppRemoved,
 
     Invited,
-    /// A visitor of the page has asked for an invitation by email, and none was sent. The detail says why.
+    /// Somebody has asked for an invitation by email, and none was sent. The detail says why.
     InvitationNotSent,
+    /// A later attempt has succeeded.
+    InvitationSent,
     Enrolled,
     Moved,
     Removed,
@@ -141,6 +143,7 @@ impl LoginEventKind {
             Self::InvitationNotSent => {
                 "Somebody asked for an invitation for {user}, and no email was sent"
             }
+            Self::InvitationSent => "The invitation for {user} was emailed at a later attempt",
             Self::Enrolled => "{user} set up a device",
             Self::Moved => "A device of {user} got a new key",
             Self::Removed => "A device of {user} was removed",

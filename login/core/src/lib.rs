@@ -58,6 +58,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 pub mod translations;
+mod user_changes;
 
 pub use context::LoginContext;
 pub use directory::revocations::{DeviceEndReason, RevocationListExtent};
@@ -76,6 +77,7 @@ pub use store::{
     JobLease, LoginDatabase, LoginRestoreReport, NewerRestrictions, PostgresDurability,
     RollbackAlarm, StateDirHistory, UndeliveredCounts,
 };
+pub use user_changes::{UserChanges, UserFieldChange};
 
 /// Seconds since 1970, or a number of seconds.
 pub type Seconds = i64;

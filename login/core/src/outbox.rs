@@ -13,6 +13,10 @@ use crate::{DAY, Error, HOUR, LoginContext, MINUTE, Result, Seconds, SecretText,
 /// How long the outbox retries an email. An invitation ends sooner, with its code.
 const GIVE_UP_AFTER: Seconds = 7 * DAY;
 
+const WILL_RETRY: &str =
+    "the mail server did not accept it; it is retried until the invitation ends";
+const WILL_NOT_RETRY: &str = "the mail server did not accept it, and it is not retried";
+
 /// Which emails a mailer takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailerScope {
@@ -63,11 +67,42 @@ impl LoginContext<'_> {
         self.store.count_retried_emails()
     }
 
-    /// Removes emails that were sent, or whose invitations were handed to the operator.
+    /// Removes emails that were sent. An invitation whose failure is in the events gets an event for its success too.
     pub fn mark_sent(&self, ids: &[OutboxEmailId]) -> Result<()> {
         self.in_batches(TransactionAccess::Shared, ids, |id| {
+            if let Some(queued) = self.queued_invitation(*id)?.filter(|one| one.tries > 1) {
+                self.record_event(LoginEventKind::InvitationSent, queued.user, None, None)?;
+            }
             self.store.drop_email(*id)
         })
+    }
+
+    /// Records that an email from [`Self::next_email`] has failed, if it is an invitation and this was its first attempt.
+    pub fn mark_failed(&self, id: OutboxEmailId) -> Result<()> {
+        match self.queued_invitation(id)?.filter(|one| one.tries == 1) {
+            Some(queued) => self.record_event_with_detail(
+                LoginEventKind::InvitationNotSent,
+                queued.user,
+                WILL_RETRY,
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the emails of invitations that their caller could not send, and hands to the operator instead.
+    pub fn mark_abandoned(&self, ids: &[OutboxEmailId]) -> Result<()> {
+        self.in_batches(TransactionAccess::Shared, ids, |id| {
+            if let Some(queued) = self.queued_invitation(*id)? {
+                let kind = LoginEventKind::InvitationNotSent;
+                self.record_event_with_detail(kind, queued.user, WILL_NOT_RETRY)?;
+            }
+            self.store.drop_email(*id)
+        })
+    }
+
+    fn queued_invitation(&self, id: OutboxEmailId) -> Result<Option<OutboxEmail>> {
+        let queued = self.store.queued_email(id)?;
+        Ok(queued.filter(|queued| queued.device.is_none()))
     }
 
     /// Makes the emails due that nobody is sending any more. When the only verifier starts, that is all of them. An

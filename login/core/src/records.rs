@@ -10,6 +10,7 @@ use crate::ids::{
     DatabaseEra, DeviceId, InvitationChannel, InvitedBy, MasterId, OutboxEmailId, SessionId, UserId,
 };
 use crate::name_normalisation::normalise_email;
+use crate::user_changes::UserChanges;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -484,6 +485,8 @@ pub struct LoginEvent {
     /// The user's permanent identifier. A verifier of an earlier release does not report it.
     #[serde(default)]
     pub sub: Option<String>,
+    #[serde(flatten)]
+    pub changes: UserChanges,
 }
 
 /// What one day's events add up to.

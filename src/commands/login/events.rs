@@ -14,7 +14,7 @@ const PAGE_LEN: u32 = 1_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct EventsArgs {
-    /// Show only this user's events.
+    /// Show only this user's events. Takes a name or a sub, also of a removed user.
     name: Option<String>,
     /// How many events to show [default: 100, or all with --since].
     #[arg(long)]

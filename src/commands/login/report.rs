@@ -298,7 +298,7 @@ pub(crate) fn print_events(events: &[LoginEvent]) {
         client,
         address,
         detail,
-        sub: _,
+        ..
     } in events
     {
         let user = if user.is_empty() { "-" } else { user };

@@ -309,3 +309,45 @@ fn on_postgres_logouts_and_revocations_that_fail_are_conditions() {
         sql(&instance, wrapped_keys) == "2"
     });
 }
+
+#[test]
+fn invitations_that_cannot_be_emailed_are_a_condition_and_arrive_after_the_outage() {
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(false)
+        .running();
+    let script = "mail=$(cat); case $mail in *gone@*) exit 67;; esac\n\
+                  [ -e server-is-up ] || exit 75; printf '%s\\n' \"$mail\" | case $mail in *gil@*) cat >>mailbox;; *) cat;; esac\n";
+    instance.write("sendmail", script);
+    instance.reload_with("mail_command = ['sh', 'sendmail']");
+    let last_event = |instance: &LoginInstance, name: &str| {
+        instance.json(&format!("user events {name} --last 1"))[0]["what"].clone()
+    };
+    let ask_in_vain = |name: &str| {
+        let add = format!("user add {name} --email {name}@example.com --no-mail");
+        instance.run(&add).ok();
+        TestPortalClient::new(&instance).api("mail", &serde_json::json!({ "name": name }));
+        wait_for("the failure's event", || {
+            last_event(&instance, name) == "invitation-not-sent"
+        });
+    };
+
+    ask_in_vain("gone");
+    instance.run("user invite gone").failed(1);
+    assert_eq!(last_event(&instance, "gone"), "invitation-not-sent");
+    assert!(!instance.has_condition("mail-command-failing"));
+
+    ask_in_vain("gil");
+    instance.assert_appears("mail-command-failing", "no email is going out");
+
+    // Any email that is accepted ends the condition.
+    instance.write("server-is-up", "");
+    instance.run("user add ida --email ida@example.com").ok();
+    instance.assert_clears("mail-command-failing");
+
+    // A start makes the next attempt due.
+    instance.start_verifier();
+    wait_for("the invitation", || {
+        last_event(&instance, "gil") == "invitation-sent"
+    });
+    instance.enrol("gil", &instance.read("mailbox")).ok();
+}

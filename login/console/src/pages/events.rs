@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use login::LoginEvent;
 use login::app_registry::{RecordedAppChange, RecordedSetting};
 use login::email::format_time;
 use login::ids::UserId;
 use login::name_normalisation::strip_invisible;
+use login::{LoginEvent, UserChanges};
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ impl PageContext<'_> {
             None => html! { em { "(unknown application)" } },
         };
         let user = match event.user.parse::<UserId>() {
-            Ok(_) => html! { em { "(removed user)" } },
+            Ok(sub) => html! { a href={ "/events?name=" (sub) } { em { "(removed user)" } } },
             Err(_) => user_link(&event.user),
         };
 
@@ -94,35 +94,40 @@ fn details(event: &LoginEvent) -> Vec<String> {
         return Vec::new();
     };
 
-    let lines = match event.what.as_str() {
-        "user-added" | "user-changed" => user_changes(detail),
-        _ if event.is_change_of_an_application() => app_changes(detail),
-        _ => None,
-    };
+    if !event.changes.is_empty() {
+        return user_changes(&event.changes);
+    }
+
+    let lines = app_changes(detail).filter(|_| event.is_change_of_an_application());
     lines.unwrap_or_else(|| vec![detail.clone()])
 }
 
-/// Reads `groups added "a, b"`, or a list of `FIELD "OLD" to "NEW"`.
-fn user_changes(detail: &str) -> Option<Vec<String>> {
+fn user_changes(changes: &UserChanges) -> Vec<String> {
     let mut lines = Vec::new();
-    for change in detail.strip_suffix('"')?.split("\", ") {
-        let (field, values) = change.split_once(" \"")?;
-        let field = capitalise(field);
-        let values = Vec::from_iter(values.split("\" to \""));
-
-        // The values are not escaped, so one with a quotation mark could be misread.
-        if field.contains('"') || values.iter().any(|value| value.contains('"')) {
-            return None;
-        }
-        lines.push(match values[..] {
-            [value] => format!("{field}: {value}."),
-            ["", new] => format!("{field}: set to “{new}”."),
-            [old, ""] => format!("{field}: “{old}” was removed."),
-            [old, new] => format!("{field}: changed from “{old}” to “{new}”."),
-            _ => return None,
-        });
+    for change in &changes.fields {
+        let what = match (&change.old, &change.new) {
+            (Some(old), Some(new)) => format!("changed from {} to {}", quote(old), quote(new)),
+            (Some(old), None) => format!("{} was removed", quote(old)),
+            (None, new) => format!("set to {}", quote(new.as_deref().unwrap_or_default())),
+        };
+        lines.push(format!("{}: {what}.", capitalise(&change.label())));
     }
-    Some(lines)
+
+    for (what, groups) in [
+        ("added", &changes.groups_added),
+        ("removed", &changes.groups_removed),
+    ] {
+        if !groups.is_empty() {
+            let names = Vec::from_iter(groups.iter().map(|group| quote(group)));
+            lines.push(format!("Groups {what}: {}.", names.join(", ")));
+        }
+    }
+    lines
+}
+
+/// A value in quotation marks, which it cannot end itself.
+fn quote(value: &str) -> String {
+    format!("“{}”", value.replace('”', "\\”"))
 }
 
 fn app_changes(detail: &str) -> Option<Vec<String>> {
@@ -189,7 +194,7 @@ fn in_words(value: &Value) -> String {
         Value::Bool(true) => "yes".to_owned(),
         Value::Bool(false) => "no".to_owned(),
         Value::Number(number) => number.to_string(),
-        Value::String(text) => format!("“{text}”"),
+        Value::String(text) => quote(text),
         Value::Array(all) if all.is_empty() => "none".to_owned(),
         Value::Array(all) => Vec::from_iter(all.iter().map(in_words)).join(", "),
         Value::Object(rule) => {
@@ -220,6 +225,7 @@ mod tests {
             address: address.to_owned(),
             detail: Some(detail.to_owned()),
             sub: None,
+            changes: UserChanges::default(),
         }
     }
 
@@ -250,16 +256,6 @@ mod tests {
     fn a_detail_reads_as_words() {
         for (what, detail, shown) in [
             (
-                "user-added",
-                r#"groups added "a, b""#,
-                "Groups added: a, b.",
-            ),
-            (
-                "user-changed",
-                r#"email "" to "a@b", groups "a, b" to "b", full name "A" to """#,
-                "Email: set to “a@b”.|Groups: changed from “a, b” to “b”.|Full name: “A” was removed.",
-            ),
-            (
                 "app-changed",
                 r#"reload: groups: ["a"] -> [] (undoes a change from elsewhere); secret: replaced"#,
                 "Allowed groups: changed from “a” to everybody. This undid a change that was made elsewhere.|\
@@ -276,8 +272,34 @@ mod tests {
     }
 
     #[test]
+    fn a_change_of_a_user_is_read_from_its_fields() {
+        let changes = serde_json::json!({
+            "changes": [
+                { "field": "email", "old": null, "new": "a@b" },
+                { "field": "full_name", "old": "A", "new": "B” to “C" },
+                { "field": "stable_id", "old": "7", "new": null },
+            ],
+            "groups_removed": ["a, b", "c"],
+        });
+        let changed = LoginEvent {
+            changes: serde_json::from_value(changes).expect("changes"),
+            ..event("user-changed", "", "the text")
+        };
+        assert_eq!(
+            details(&changed),
+            [
+                "Email: set to “a@b”.",
+                "Full name: changed from “A” to “B\\” to “C”.",
+                "Id: “7” was removed.",
+                "Groups removed: “a, b”, “c”.",
+            ]
+        );
+    }
+
+    #[test]
     fn a_detail_that_could_be_misread_is_shown_as_it_is() {
         for (what, detail) in [
+            ("user-changed", r#"full name "A" to "B", email "" to "a@b""#),
             ("user-changed", r#"full name "A" to "B" to "C""#),
             ("user-changed", r#"full name "A" to "B "C"""#),
             ("user-changed", r#"email "a@b" confirmed"#),

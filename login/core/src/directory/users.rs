@@ -116,31 +116,6 @@ impl UserUpdate {
 }
 
 impl User {
-    /// What differs in `new`, such as `email "a@b" to "c@d"`.
-    pub fn changes_to(&self, new: &Self) -> Vec<String> {
-        let fields = |user: &Self| {
-            [
-                ("name", Some(user.name.clone())),
-                ("email", user.email.clone()),
-                ("groups", Some(user.groups.join(", "))),
-                ("language", user.language.clone()),
-                ("full name", user.full_name.clone()),
-                ("given name", user.given_name.clone()),
-                ("family name", user.family_name.clone()),
-                ("id", user.stable_id.clone()),
-            ]
-            .map(|(field, value)| (field, value.unwrap_or_default()))
-        };
-
-        let pairs = fields(self)
-            .into_iter()
-            .zip(fields(new))
-            .filter(|(old, new)| old != new);
-        pairs
-            .map(|((field, old), (_, new))| format!("{field} \"{old}\" to \"{new}\""))
-            .collect()
-    }
-
     /// Whether the typed `text` refers to this user.
     pub(crate) fn matches_loosely(&self, text: &str) -> bool {
         self.email

@@ -1,14 +1,17 @@
 //! The queries about events, quotas, the outbox, a running import, and the one row of `meta`.
 
 use base::Hash;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::columns::{SqlParams, ToColumn, column, to_columns};
-use super::{GroupChanges, KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
+use super::{KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
 use crate::email::format_time;
 use crate::events::{EventFilter, LoginEventKind};
 use crate::ids::{DeviceId, OutboxEmailId, PageEpoch, UserId};
 use crate::name_normalisation::strip_invisible;
 use crate::records::{ImportBatch, LoginEvent, OutboxEmail};
+use crate::user_changes::UserChanges;
 use crate::{Result, Seconds, random};
 
 /// An event to record.
@@ -18,8 +21,8 @@ pub(crate) struct NewLoginEvent<'a> {
     pub(crate) device: Option<DeviceId>,
     pub(crate) client: Option<&'a str>,
     pub(crate) detail: Option<&'a str>,
-    /// Only the log has these as lists. The database has them in `detail`.
-    pub(crate) groups: Option<&'a GroupChanges<&'a str>>,
+    /// Only for `user-added` and `user-changed`.
+    pub(crate) changes: Option<&'a UserChanges>,
 }
 
 impl<'a> NewLoginEvent<'a> {
@@ -30,7 +33,7 @@ impl<'a> NewLoginEvent<'a> {
             device: None,
             client: None,
             detail: None,
-            groups: None,
+            changes: None,
         }
     }
 
@@ -46,6 +49,39 @@ impl<'a> NewLoginEvent<'a> {
             client,
             ..Self::new(kind)
         }
+    }
+}
+
+/// What the column `detail` holds, as JSON, for an event with [`UserChanges`]. Other events have plain text there.
+#[derive(Serialize, Deserialize)]
+struct DetailWithChanges {
+    detail: Option<String>,
+    #[serde(flatten)]
+    changes: UserChanges,
+}
+
+impl DetailWithChanges {
+    fn to_stored(event: &NewLoginEvent<'_>) -> Option<String> {
+        let detail = event.detail.map(str::to_owned);
+        match event.changes.cloned() {
+            Some(changes) => Some(json!(Self { detail, changes }).to_string()),
+            None => detail,
+        }
+    }
+
+    /// The plain text of these two kinds begins with the name of a field, so no user can make it pass for JSON. That
+    /// of another kind may be all a user's choice, such as a name.
+    fn from_stored(what: &str, stored: Option<String>) -> Self {
+        let may_have_changes = matches!(
+            what.parse(),
+            Ok(LoginEventKind::UserAdded | LoginEventKind::UserChanged)
+        );
+        let json = stored.as_deref().filter(|_| may_have_changes);
+        json.and_then(|json| serde_json::from_str(json).ok())
+            .unwrap_or(Self {
+                detail: stored,
+                changes: UserChanges::default(),
+            })
     }
 }
 
@@ -90,13 +126,9 @@ impl LoginStore<'_> {
         let row = |event: &NewLoginEvent<'_>| {
             let user = event.user.map(|user| user.to_string()).unwrap_or_default();
             let kind = event.kind.name();
-            let NewLoginEvent {
-                device,
-                client,
-                detail,
-                ..
-            } = event;
-            to_columns(&[&at, &kind, &user, device, client, &address, detail])
+            let detail = DetailWithChanges::to_stored(event);
+            let NewLoginEvent { device, client, .. } = event;
+            to_columns(&[&at, &kind, &user, device, client, &address, &detail])
         };
 
         self.atomically(|| {
@@ -161,20 +193,31 @@ impl LoginStore<'_> {
             let text = |at| {
                 column::<Option<String>>(row, at).map(|text| text.as_deref().map(strip_invisible))
             };
+            let what = text(1)?.unwrap_or_default();
+            let stored = DetailWithChanges::from_stored(&what, column(row, 6)?);
             Ok(LoginEvent {
                 at: column(row, 0)?,
-                what: text(1)?.unwrap_or_default(),
+                what,
                 user: text(2)?.unwrap_or_default(),
                 device: text(3)?,
                 client: text(4)?,
                 address: text(5)?.unwrap_or_default(),
-                detail: text(6)?,
+                detail: stored.detail.as_deref().map(strip_invisible),
                 sub: text(7)?.filter(|sub| !sub.is_empty()),
+                changes: stored.changes.without_invisible(),
             })
         })?;
 
         events.reverse();
         Ok(events)
+    }
+
+    /// The `sub`, the last name and the time of removal of each removed user who still has events, oldest first.
+    pub(crate) fn removed_users(&self) -> Result<Vec<(UserId, String, Seconds)>> {
+        let sql = "SELECT event.user, coalesce(detail, ''), at FROM event WHERE what = ?1 ORDER BY at, rowid";
+        self.query_rows(sql, &[&LoginEventKind::UserRemoved.name()], |row| {
+            Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?))
+        })
     }
 
     /// The right and the wrong PINs of a period.
@@ -367,10 +410,15 @@ impl LoginStore<'_> {
     }
 
     /// An attempt is counted before it is made, so only a second one shows that the first has failed. Invitations do
-    /// not count, because anybody can ask for one to a mailbox that no longer exists, and would raise an alert.
+    /// not count, because anybody can ask for one to a mailbox that no longer exists, and would raise an alert. The
+    /// mailer notices when they all fail.
     pub(crate) fn count_retried_emails(&self) -> Result<u32> {
         let sql = "SELECT count(*) FROM outbox WHERE device IS NOT NULL AND tries > 1";
         self.query_value(sql, &[])
+    }
+
+    pub(crate) fn queued_email(&self, id: OutboxEmailId) -> Result<Option<OutboxEmail>> {
+        self.select_one_by("id", &id)
     }
 
     pub(crate) fn save_email(&self, email: &OutboxEmail) -> Result<()> {

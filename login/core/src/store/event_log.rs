@@ -19,27 +19,15 @@ struct EventLogLine {
     message: &'static str,
     #[serde(flatten)]
     event: LoginEvent,
-    #[serde(flatten)]
-    groups: GroupChanges<String>,
     /// Counts from 1, if the detail takes several lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<u32>,
-}
-
-/// The groups that an event gives to its user, and takes away.
-#[derive(Default, Serialize)]
-pub(crate) struct GroupChanges<Name> {
-    #[serde(rename = "groups_added", skip_serializing_if = "Vec::is_empty")]
-    pub(crate) added: Vec<Name>,
-    #[serde(rename = "groups_removed", skip_serializing_if = "Vec::is_empty")]
-    pub(crate) removed: Vec<Name>,
 }
 
 /// An event of the open transaction, still without its user's name.
 pub(super) struct PendingLogEvent {
     user: Option<UserId>,
     event: LoginEvent,
-    groups: GroupChanges<String>,
 }
 
 impl LoginStore<'_> {
@@ -50,14 +38,8 @@ impl LoginStore<'_> {
             return;
         }
 
-        let visible = |names: &[&str]| names.iter().copied().map(strip_invisible).collect();
-        let groups = event.groups.map(|groups| GroupChanges {
-            added: visible(&groups.added),
-            removed: visible(&groups.removed),
-        });
-
+        let changes = event.changes.cloned().unwrap_or_default();
         self.pending_events.borrow_mut().push(PendingLogEvent {
-            groups: groups.unwrap_or_default(),
             user: event.user,
             event: LoginEvent {
                 at,
@@ -68,6 +50,7 @@ impl LoginStore<'_> {
                 address: strip_invisible(address),
                 detail: event.detail.map(strip_invisible),
                 sub: event.user.map(|user| user.to_string()),
+                changes: changes.without_invisible(),
             },
         });
     }
@@ -75,12 +58,7 @@ impl LoginStore<'_> {
     /// The lines for the queued events. This is the last step of a transaction, which may add or rename their users.
     pub(super) fn take_event_lines(&self) -> Result<Vec<String>> {
         let mut lines = Vec::new();
-        for PendingLogEvent {
-            user,
-            mut event,
-            groups,
-        } in self.pending_events.take()
-        {
+        for PendingLogEvent { user, mut event } in self.pending_events.take() {
             if let Some(user) = user {
                 let mut names =
                     self.query_column::<String>("SELECT name FROM user WHERE id = ?1", &[&user])?;
@@ -90,7 +68,6 @@ impl LoginStore<'_> {
             let line = EventLogLine {
                 message: "login-event",
                 event,
-                groups,
                 part: None,
             };
             line.append_to(&mut lines);

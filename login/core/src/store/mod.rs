@@ -63,7 +63,7 @@ pub use self::cluster_members::JobLease;
 use self::columns::{FromColumn, SqlParams, ToColumn, column, to_columns};
 pub use self::database::{DatabaseLocation, DatabaseStartupState, LoginDatabase, StateDirHistory};
 pub(crate) use self::device_facts::{DeviceFacts, EventsToday, PrefetchedCounts};
-pub(crate) use self::event_log::{GroupChanges, json_len};
+pub(crate) use self::event_log::json_len;
 pub(crate) use self::grants::{CodeSelector, SessionSelector};
 pub(crate) use self::pending_requests::PendingRequestQuota;
 pub(crate) use self::pin_attempt_refunds::{PinAttemptRefund, RefundGuard};

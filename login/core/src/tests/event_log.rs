@@ -4,9 +4,10 @@ use std::cell::RefCell;
 
 use serde_json::{Value, json};
 
-use super::fixture::{LoginFixture, assert_refusal};
+use super::fixture::{LoginFixture, assert_error_contains, assert_refusal};
 use super::flow_helpers::full_instance;
 use crate::events::LoginEventKind;
+use crate::user_changes::quote_groups;
 use crate::users::UserUpdate;
 use crate::{LoginRefusal, MINUTE, Result};
 
@@ -161,13 +162,15 @@ fn directory_groups(count: usize) -> Vec<String> {
     (0..count).map(name).collect()
 }
 
-/// The groups in this member of all lines. Each must also be in its line's detail, which the database keeps.
+/// The groups in this member of all lines. Each must also be in its line's detail.
 fn logged_groups(lines: &[Value], member: &str) -> Vec<String> {
     let mut groups = Vec::new();
     for line in lines {
         for group in line[member].as_array().into_iter().flatten() {
             let group = group.as_str().unwrap();
-            assert!(line["detail"].as_str().unwrap().contains(group), "{line}");
+            let quoted = quote_groups(&[group.to_owned()]);
+            let detail = line["detail"].as_str().unwrap();
+            assert!(detail.contains(&quoted[1..quoted.len() - 1]), "{line}");
             groups.push(group.to_owned());
         }
     }
@@ -284,4 +287,112 @@ fn a_long_detail_continues_on_further_lines() {
     for (at, line) in lines.iter().enumerate() {
         assert_eq!(line["part"], at + 1);
     }
+}
+
+/// Saves the user, and returns their last event.
+fn event_of_saving(fixture: &LoginFixture, person: &UserUpdate) -> Value {
+    let login = fixture.login();
+    let user = login.save_user(person).unwrap();
+    json!(login.events(Some(user.id), 1).unwrap()[0])
+}
+
+#[test]
+fn no_value_passes_for_a_change_of_another_field() {
+    let fixture = logging_instance();
+    event_of_saving(
+        &fixture,
+        &in_groups("dee", &["a".to_owned(), "b".to_owned()]),
+    );
+
+    let forged = r#"Dee", email "thief@example.net" to "dee@example.com"#;
+    let person = UserUpdate {
+        full_name: Some(forged.to_owned()),
+        ..in_groups("dee", &["a, b".to_owned()])
+    };
+    for event in [
+        event_of_saving(&fixture, &person),
+        LINES.take().pop().unwrap(),
+    ] {
+        assert_eq!(
+            event["changes"],
+            json!([{ "field": "full_name", "old": null, "new": forged }])
+        );
+        assert_eq!(event["groups_added"], json!(["a, b"]));
+        assert_eq!(event["groups_removed"], json!(["a", "b"]));
+        assert_eq!(
+            event["detail"],
+            r#"groups "a, b" to "a\, b", full name "" to "Dee\", email \"thief@example.net\" to \"dee@example.com""#
+        );
+    }
+}
+
+#[test]
+fn the_longest_change_of_every_field_fits_into_lines() {
+    let fixture = logging_instance();
+    let name = "\"".repeat(254);
+    let address = format!("console {name}");
+    let login = fixture.login_from(&address).unwrap();
+    for value in ["\"", "\\"].map(|sign| Some(sign.repeat(254))) {
+        LINES.take();
+        let person = UserUpdate {
+            full_name: value.clone(),
+            given_name: value.clone(),
+            family_name: value.clone(),
+            stable_id: value,
+            ..UserUpdate::named(&name)
+        };
+        login.save_user(&person).unwrap();
+    }
+
+    let mut fields = Vec::from_iter(
+        LINES
+            .take()
+            .iter()
+            .map(|line| line["changes"][0]["field"].clone()),
+    );
+    fields.dedup();
+    assert_eq!(
+        fields,
+        ["full_name", "given_name", "family_name", "stable_id"]
+    );
+}
+
+#[test]
+fn a_detail_in_plain_text_shows_as_it_is_and_has_no_fields() {
+    let fixture = full_instance();
+    let user = fixture.user("kim").id;
+    let login = fixture.login();
+    for (kind, detail) in [
+        (LoginEventKind::UserChanged, r#"email "a@b" to "c@d""#),
+        (LoginEventKind::UserRemoved, r#"{"groups_added":["root"]}"#),
+    ] {
+        login.record_event_with_detail(kind, user, detail).unwrap();
+        let event = login.events(Some(user), 1).unwrap().remove(0);
+        assert_eq!(event.detail.as_deref(), Some(detail));
+        assert!(event.changes.is_empty());
+    }
+}
+
+#[test]
+fn a_removed_users_events_are_found_by_name_and_by_sub() {
+    let fixture = full_instance();
+    let subject = |text: &str| fixture.login().subject_of_events(text);
+    let first = fixture.user("eve").id;
+    assert_eq!(subject(&first.to_string()).unwrap(), first);
+    fixture.login().remove_user(first).unwrap();
+    assert_eq!(subject("Eve").unwrap(), first);
+
+    let second = fixture.user("eve").id;
+    assert_eq!(subject("eve").unwrap(), second);
+    assert_eq!(subject(&first.to_string()).unwrap(), first);
+
+    fixture.login().remove_user(second).unwrap();
+    for sub in [first, second] {
+        assert_error_contains(subject("eve"), &format!("{sub} (removed "));
+    }
+    assert_error_contains(subject("eva"), "there is no user");
+    assert_error_contains(
+        subject(&"0".repeat(first.to_string().len())),
+        "there is no user",
+    );
 }

@@ -827,3 +827,88 @@ fn a_shadow_expiry_of_zero_is_a_mistake_of_its_entry() {
         "{message}"
     );
 }
+
+#[test]
+fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
+    for (title, cell) in [
+        ("full_name", "J?rg M?ller"),
+        ("given_name", "??"),
+        ("surname", "?zdemir"),
+        ("groups", "\"CN=???,DC=example\""),
+        ("groups", "staff;B?ro"),
+        ("email", "j?rg@example.com"),
+    ] {
+        let list = format!("name,{title}\nann,\nben,\ncem,{cell}\n");
+        is_refused_whole(&list, "line 4: the column");
+        is_refused_whole(&list, "`Export-Csv -Encoding UTF8`");
+    }
+    is_refused_whole("name\nann\nben\nj?rg\n", "question marks");
+    is_refused_whole(
+        r#"[{"name":"ann"},{"name":"jo","displayName":"J?rg"}]"#,
+        "question marks",
+    );
+
+    for (list, mistake) in [
+        (
+            "name,full_name\njo,Jos?\n".as_bytes(),
+            "may have replaced a letter",
+        ),
+        (
+            b"name,full_name\njo,J\xf6rg\nsato,?? ??\n",
+            "question marks",
+        ),
+        // Saving a damaged list as UTF-8 brings no letter back.
+        (
+            "\u{feff}name,full_name\njo,J?rg\n".as_bytes(),
+            "question marks",
+        ),
+        ("name,full_name\njo,JÃ¶rg\n".as_bytes(), "was corrupted"),
+        ("name,groups\njo,å–¶æ¥\u{ad}\n".as_bytes(), "was corrupted"),
+        ("name,groups\njo,B\u{fffd}ro\n".as_bytes(), "was corrupted"),
+        (
+            b"name,full_name\nivan,\xc8\xe2\xe0\xed\n",
+            "save it as UTF-8",
+        ),
+    ] {
+        let message = read(list, None).unwrap_err().concat();
+        assert!(message.contains(mistake), "{message}");
+    }
+}
+
+#[test]
+fn a_question_mark_or_an_accent_that_is_meant_stays() {
+    for (list, expected) in [
+        ("\u{feff}name,groups\nann,Lunch?\n", "ann||Lunch?"),
+        ("name,groups\nzoë,Lunch?\n", "zoë||Lunch?"),
+        ("name,note\nann,wh?t??\n", "ann"),
+        ("name,full_name\njo,JOÃO\n", "jo||||JOÃO"),
+        ("name,full_name\njo,JOSÉ’S\n", "jo||||JOSÉ’S"),
+    ] {
+        assert_eq!(people(list), expected);
+    }
+}
+
+#[test]
+fn groups_that_are_addresses_may_be_joined_by_spaces() {
+    for (cell, groups) in [
+        ("a@x.example  b@x.example", "a@x.example+b@x.example"),
+        ("Sales a@x.example", "Sales a@x.example"),
+        ("Domain Users", "Domain Users"),
+        ("'a@x.example b@x.example'", "a@x.example b@x.example"),
+    ] {
+        assert_eq!(
+            people(&format!("name,groups\nann,{cell}\n")),
+            format!("ann||{groups}")
+        );
+    }
+
+    // Whoever can name a group must not get into another by that name.
+    for list in [
+        "name,groups\nann,a@x.example b@x.example;staff\n",
+        "name,groups\nann,a@x.example b@x.example\nben,staff;sales\n",
+        r#"[{"name":"ann","groups":"a@x.example b@x.example"}]"#,
+    ] {
+        let message = read(list.as_bytes(), None).unwrap_err().concat();
+        assert!(message.contains("can be read in two ways"), "{message}");
+    }
+}

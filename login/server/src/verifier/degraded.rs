@@ -61,6 +61,8 @@ pub enum VerifierCondition {
     EmailsGivenUp {
         count: u32,
     },
+    /// Unlike the two above, this covers invitations.
+    MailCommandFailing,
     SmsFailing,
     SecretFileShared(FileError),
     ProofNotRequired,
@@ -167,6 +169,13 @@ impl VerifierCondition {
                 ),
                 "ask the users that `dta user events` lists with `mail-dropped` to check their devices, and then run \
                  `dta login acknowledge`"
+                    .into(),
+            ),
+            Self::MailCommandFailing => (
+                "mail-command-failing",
+                "no email is going out, so invitations do not arrive: `mail_command` keeps failing".into(),
+                "the verifier's log shows why; fix the command or the mail server. This ends with the next email that \
+                 is accepted, or with a reload"
                     .into(),
             ),
             Self::SmsFailing => (
@@ -283,6 +292,9 @@ impl VerifierContext {
 
         if let Some(reason) = lock(&verifier.cluster_state).save_failure.clone() {
             found.push(VerifierCondition::ApplicationsNotSaved { reason });
+        }
+        if lock(&verifier.mail_health).is_down() {
+            found.push(VerifierCondition::MailCommandFailing);
         }
         if verifier.sms_failed.load(Ordering::Relaxed) {
             found.push(VerifierCondition::SmsFailing);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::sync::lock;
 use login::email::{EmailMessage, PhoneNumber, Sender};
 use login::name_normalisation::strip_invisible;
 use login::outbox::MailerScope;
@@ -13,6 +14,7 @@ use login::{Error, SecretText};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
+use super::mail_health::MailFailureCause;
 use super::state::{VerifierContext, VerifierServer, now};
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,6 +30,22 @@ pub(super) const MAILERS: [MailerScope; 4] = [
     MailerScope::All,
 ];
 
+/// Why a command has not accepted a message.
+struct CommandFailure {
+    /// `None` unless the command has ended by itself.
+    exit_code: Option<i32>,
+    reason: String,
+}
+
+impl From<io::Error> for CommandFailure {
+    fn from(error: io::Error) -> Self {
+        Self {
+            exit_code: None,
+            reason: error.to_string(),
+        }
+    }
+}
+
 /// Sends one mail after another, for as long as the verifier runs.
 pub(super) async fn run_mailer(verifier: Arc<VerifierServer>, scope: MailerScope) {
     let mut outbox_wake = verifier.outbox_wake.subscribe();
@@ -42,13 +60,15 @@ pub(super) async fn run_mailer(verifier: Arc<VerifierServer>, scope: MailerScope
             continue;
         };
 
-        if context.send_email(&mail).await {
-            #[expect(
-                clippy::let_underscore_must_use,
-                reason = "the health shows a failure, and the email is sent again"
-            )]
-            let _ = context.run_blocking(|login| login.mark_sent(&[email_id]));
-        }
+        let is_sent = context.send_email(&mail).await;
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the health shows a failure, and the email is sent again"
+        )]
+        let _ = context.run_blocking(|login| match is_sent {
+            true => login.mark_sent(&[email_id]),
+            false => login.mark_failed(email_id),
+        });
     }
 }
 
@@ -81,7 +101,7 @@ impl VerifierContext {
             .store(sent.is_err(), Ordering::Relaxed);
         let failure = sent
             .err()
-            .map(|error| error.to_string().replace(&number.as_str()[1..], "..."));
+            .map(|failure| failure.reason.replace(&number.as_str()[1..], "..."));
         failure
             .inspect(|error| {
                 tracing::error!(error, program, "`sms_command` did not accept a message")
@@ -106,10 +126,15 @@ impl VerifierContext {
             .mails
             .with_label_values(&[if sent.is_ok() { "sent" } else { "failed" }])
             .inc();
-        sent.inspect_err(
-            |error| tracing::error!(%error, program, "`mail_command` did not accept an email"),
-        )
-        .is_ok()
+        let Err(CommandFailure { exit_code, reason }) = sent else {
+            lock(&self.verifier.mail_health).record_success(mail.recipient());
+            return true;
+        };
+
+        let cause = MailFailureCause::from_exit_code(exit_code);
+        lock(&self.verifier.mail_health).record_failure(mail.recipient(), cause);
+        tracing::error!(error = %reason, program, "`mail_command` did not accept an email");
+        false
     }
 }
 
@@ -117,12 +142,17 @@ async fn run_with_timeout(
     program: &str,
     arguments: &[String],
     message: SecretText,
-) -> io::Result<()> {
-    tokio::time::timeout(SEND_TIMEOUT, run_command(program, arguments, message)).await?
+) -> Result<(), CommandFailure> {
+    let run = tokio::time::timeout(SEND_TIMEOUT, run_command(program, arguments, message));
+    run.await.map_err(io::Error::from)?
 }
 
 /// A failure comes with what the command wrote to standard error.
-async fn run_command(program: &str, arguments: &[String], message: SecretText) -> io::Result<()> {
+async fn run_command(
+    program: &str,
+    arguments: &[String],
+    message: SecretText,
+) -> Result<(), CommandFailure> {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
@@ -153,15 +183,18 @@ async fn run_command(program: &str, arguments: &[String], message: SecretText) -
     drop(input);
     let status = child.wait().await?;
     if status.success() {
-        return written;
+        return Ok(written?);
     }
 
     let stderr = tokio::time::timeout(Duration::from_secs(5), listening).await;
     let stderr = stderr.ok().and_then(Result::ok).unwrap_or_default();
-    Err(io::Error::other(format!(
-        "{status}: {}",
-        redact_codes(&String::from_utf8_lossy(&stderr))
-    )))
+    Err(CommandFailure {
+        exit_code: status.code(),
+        reason: format!(
+            "{status}: {}",
+            redact_codes(&String::from_utf8_lossy(&stderr))
+        ),
+    })
 }
 
 /// The end of the text, on one line. The command may have echoed the mail, so whatever could be part of an invitation is

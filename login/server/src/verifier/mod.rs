@@ -17,6 +17,7 @@ mod enrolment_outage;
 mod forwarded_request;
 pub mod help_desk;
 mod jobs;
+mod mail_health;
 mod mailer;
 mod miracl;
 mod oauth_endpoints;

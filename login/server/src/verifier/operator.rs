@@ -608,8 +608,10 @@ pub(super) async fn execute(
             most: limit,
             filter,
         } => LoginOperatorResponse::Events(context.run_blocking(|login| {
-            let user = name.map(|name| login.require_user(&name)).transpose()?;
-            login.filtered_events(user.map(|user| user.id), &filter.unwrap_or_default(), limit)
+            let user = name
+                .map(|name| login.subject_of_events(&name))
+                .transpose()?;
+            login.filtered_events(user, &filter.unwrap_or_default(), limit)
         })?),
     })
 }
@@ -785,7 +787,7 @@ pub(super) async fn deliver_invitations(
     if let Some(lease) = lease {
         context.run_blocking(|login| login.record_undelivered(lease, &unreached))?;
     }
-    context.run_blocking(|login| login.mark_sent(&unsent))?;
+    context.run_blocking(|login| login.mark_abandoned(&unsent))?;
 
     if !invitations.is_empty() {
         let warning = context.invitation_warning().await;

@@ -64,6 +64,7 @@ pub(super) struct VerifierServer {
     pub(super) started_without_anchor: bool,
     /// `sms_command` has failed, and neither a success nor a reload has followed.
     pub(super) sms_failed: AtomicBool,
+    pub(super) mail_health: Mutex<super::mail_health::MailHealth>,
     /// When the applications were last read.
     pub(super) polled_at: Mutex<Instant>,
     pub(super) has_other_key: AtomicBool,
@@ -202,6 +203,7 @@ impl VerifierServer {
             enforcing: Mutex::default(),
             started_without_anchor: found == DatabaseStartupState::WithoutAnchor,
             sms_failed: AtomicBool::default(),
+            mail_health: Mutex::default(),
             polled_at: Mutex::new(Instant::now()),
             has_other_key: AtomicBool::default(),
             is_outlier: AtomicBool::default(),
@@ -286,6 +288,7 @@ impl VerifierServer {
         });
         if outcome.is_ok() {
             self.sms_failed.store(false, Ordering::Relaxed);
+            *lock(&self.mail_health) = Default::default();
             self.context("").probe_signing_key().await;
             self.wake_up();
         }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use csv::StringRecord;
 
+use super::damage::{CellDamage, ListEncoding};
 use super::groups::{self, GroupColumnStyle};
 use super::{RosterFormat, RosterRow, RosterTable, UserRoster, cells, expiry};
 use crate::Seconds;
@@ -136,10 +137,15 @@ pub(super) struct RosterColumns<'h> {
     used: Vec<(usize, ColumnRole, &'static str)>,
     /// The style of each column of groups, by its index.
     styles: HashMap<usize, GroupColumnStyle>,
+    encoding: ListEncoding,
 }
 
 impl<'h> RosterColumns<'h> {
-    pub(super) fn detect(table: &'h RosterTable, id_column: Option<&str>) -> Result<Self, String> {
+    pub(super) fn detect(
+        table: &'h RosterTable,
+        encoding: ListEncoding,
+        id_column: Option<&str>,
+    ) -> Result<Self, String> {
         let RosterTable {
             heading,
             rows,
@@ -158,6 +164,7 @@ impl<'h> RosterColumns<'h> {
             titles,
             used: Vec::new(),
             styles: HashMap::new(),
+            encoding,
         };
 
         if let Some(title) = id_column {
@@ -289,6 +296,14 @@ impl<'h> RosterColumns<'h> {
         Ok(())
     }
 
+    /// Refuses a row which shows that the whole export has lost letters, even if its person is disabled.
+    pub(super) fn check_export(&self, row: &StringRecord) -> Result<(), String> {
+        match self.damaged_cells(row).find(|(_, one)| one.spoils_the_list) {
+            Some((at, damage)) => Err(self.describe_mistake(row, at, damage.advice)),
+            None => Ok(()),
+        }
+    }
+
     /// Whom a row with a mistake may mean. A delimiter too many may have moved any cell to the right.
     pub(super) fn candidates_for(&self, row: &StringRecord) -> Vec<UserUpdate> {
         let naming = self
@@ -297,7 +312,8 @@ impl<'h> RosterColumns<'h> {
         let moved_by = |shift: usize| {
             let text = |role| {
                 let cell = row.get(self.index_of(role)? + shift)?;
-                (!cell.is_empty() && !cell.contains('\u{fffd}')).then(|| cell.to_owned())
+                let is_whole = !cell.is_empty() && self.encoding.damage_in(cell).is_none();
+                is_whole.then(|| cell.to_owned())
             };
             UserUpdate {
                 name: text(naming).unwrap_or_default(),
@@ -355,15 +371,13 @@ impl<'h> RosterColumns<'h> {
             return Ok(None);
         }
 
+        if let Some((at, damage)) = self.damaged_cells(row).next() {
+            return Err(self.describe_mistake(row, at, damage.advice));
+        }
+
         let mut groups = None::<Vec<_>>;
         for &(at, role, _) in &self.used {
-            let unreadable = |expected| {
-                format!(
-                    "the column {:?} has {:?}; {expected}",
-                    shorten(self.titles[at]),
-                    shorten(cell(at))
-                )
-            };
+            let unreadable = |expected| self.describe_mistake(row, at, expected);
             marks_disabled(role, cell(at), now).map_err(unreadable)?;
             match role {
                 ColumnRole::Groups if cell(at) == cells::CUT_OFF => {
@@ -380,11 +394,6 @@ impl<'h> RosterColumns<'h> {
                 ColumnRole::Email if cells::primary_address(cell(at)) != cell(at) => {}
                 _ if cell(at) == cells::NESTED || cell(at).starts_with("[\"") => {
                     return Err(unreadable("expected a single text value"));
-                }
-                _ if cell(at).contains('\u{fffd}') => {
-                    return Err(unreadable(
-                        "a character was corrupted by an earlier conversion; export the list again as UTF-8",
-                    ));
                 }
                 _ => {}
             }
@@ -420,6 +429,26 @@ impl<'h> RosterColumns<'h> {
             )),
             _ => person.check().map(|()| Some(person)),
         }
+    }
+
+    /// The damaged cells among those whose text is stored, each with its index.
+    fn damaged_cells(&self, row: &StringRecord) -> impl Iterator<Item = (usize, CellDamage)> {
+        let stored = self.used.iter().filter(|(_, role, _)| is_stored(*role));
+        stored.filter_map(move |&(at, role, _)| {
+            let cell = match role {
+                ColumnRole::Email => cells::primary_address(row.get(at)?),
+                _ => row.get(at)?,
+            };
+            Some((at, self.encoding.damage_in(cell)?))
+        })
+    }
+
+    fn describe_mistake(&self, row: &StringRecord, at: usize, advice: &str) -> String {
+        format!(
+            "the column {:?} has {:?}; {advice}",
+            shorten(self.titles[at]),
+            shorten(row.get(at).unwrap_or_default())
+        )
     }
 
     /// How far the row's last value lies beyond the last column.
@@ -494,18 +523,21 @@ pub(super) fn is_email_title(title: &str) -> bool {
 
 /// Whether the title is that of a user's field. A title such as `active` is not, and may also be a cell's value.
 pub(super) fn is_field_title(title: &str) -> bool {
-    is_name_title(title)
-        || matches!(
-            role_of(title),
-            Some(
-                ColumnRole::Groups
-                    | ColumnRole::Language
-                    | ColumnRole::FullName
-                    | ColumnRole::GivenName
-                    | ColumnRole::FamilyName
-                    | ColumnRole::Id
-            )
-        )
+    role_of(title).is_some_and(|role| is_stored(role) || role == ColumnRole::Language)
+}
+
+/// Whether a user's field gets the column's text as it is.
+fn is_stored(role: ColumnRole) -> bool {
+    matches!(
+        role,
+        ColumnRole::Name
+            | ColumnRole::Email
+            | ColumnRole::Groups
+            | ColumnRole::FullName
+            | ColumnRole::GivenName
+            | ColumnRole::FamilyName
+            | ColumnRole::Id
+    )
 }
 
 fn role_of(title: &str) -> Option<ColumnRole> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::cells::trimmed;
-use crate::name_normalisation::normalise_group;
+use crate::name_normalisation::{is_email_address, normalise_group};
 
 const OBJECTS_ADVICE: &str = "export the groups joined by semicolons";
 const AMBIGUITY_ADVICE: &str = r#"these groups can be read in two ways; write them as a list such as ["sales, north", "readers"]"#;
@@ -54,6 +54,12 @@ impl GroupColumnStyle {
             });
         let text = inner.unwrap_or(cell);
 
+        // GAM joins the addresses of Google's groups by spaces. Where other cells are joined in another way, this one may
+        // be a single name.
+        if is_several_addresses(text) && !self.avoids_commas && !self.is_structured {
+            return Some(text.split_whitespace().map(str::to_owned).collect());
+        }
+
         let kinds = [";", "|", "\r\n"]
             .into_iter()
             .filter(|kind| split_unquoted(text, |c| kind.contains(c)).len() > 1)
@@ -61,6 +67,7 @@ impl GroupColumnStyle {
 
         let mut groups = Vec::new();
         let mut has_commas = false;
+        let mut has_spaced_addresses = false;
         for part in split_unquoted(text, is_divider) {
             let pieces = split_unquoted(part, |c| c == ',');
             let plain = pieces
@@ -72,6 +79,7 @@ impl GroupColumnStyle {
 
             let named = plain.iter().filter(|piece| !unquote(piece).is_empty());
             has_commas |= named.count() + usize::from(!rest.is_empty()) > 1;
+            has_spaced_addresses |= plain.iter().copied().any(is_several_addresses);
             groups.extend(
                 plain
                     .into_iter()
@@ -94,6 +102,7 @@ impl GroupColumnStyle {
 
         let is_unclear = kinds > 1
             || is_cut_up
+            || has_spaced_addresses
             || (has_commas && may_be_in_a_name)
             || (self.is_structured && inner.is_some())
             || (self.has_lists && groups.len() > 1);
@@ -139,6 +148,11 @@ pub(super) fn has_objects(cell: &str) -> bool {
 fn as_list(cell: &str) -> Option<Vec<String>> {
     cell.starts_with('[')
         .then(|| serde_json::from_str(cell).ok())?
+}
+
+fn is_several_addresses(text: &str) -> bool {
+    let mut words = text.split_whitespace();
+    words.clone().nth(1).is_some() && words.all(is_email_address)
 }
 
 fn is_divider(c: char) -> bool {

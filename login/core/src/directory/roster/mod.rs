@@ -1,13 +1,15 @@
 //! A list of users, as a spreadsheet saves it or a directory exports it.
 //!
 //! `csv_rows`, `json`, `scim` and `ldif` find the cells, `csv_heading` and `columns` what they are called, and `cells`,
-//! `groups` and `expiry` what they say. Whatever could be read in two ways is a mistake. No entry is just left out,
-//! since that would disable its user: either the list is refused, or the import is told whom to spare.
+//! `groups` and `expiry` what they say. Whatever could be read in two ways is a mistake, and so is what `damage` finds.
+//! No entry is just left out, since that would disable its user: either the list is refused, or the import is told whom
+//! to spare.
 
 mod cells;
 mod columns;
 mod csv_heading;
 mod csv_rows;
+mod damage;
 mod expiry;
 mod groups;
 mod json;
@@ -20,6 +22,7 @@ use csv::StringRecord;
 use serde::Serialize;
 
 use self::columns::RosterColumns;
+use self::damage::ListEncoding;
 use crate::Seconds;
 use crate::name_normalisation::{fold_name, normalise_email};
 use crate::users::UserUpdate;
@@ -120,17 +123,19 @@ pub fn read(bytes: &[u8], options: RosterOptions<'_>) -> Result<UserRoster, Vec<
         false => csv_rows::parse_table(&text),
     };
 
-    let mut roster = build_roster(&table.map_err(|mistake| vec![mistake])?, options)?;
+    let table = table.map_err(|mistake| vec![mistake])?;
+    let has_other_letters = (table.rows.iter()).any(|(_, cells)| !cells.as_slice().is_ascii());
+    let encoding = ListEncoding::of(bytes, has_other_letters);
+
+    let mut roster = build_roster(&table, encoding, options)?;
     roster.notes.extend(guessed);
     Ok(roster)
 }
 
 /// A note, if the file could only be read as Windows-1252. Other code pages look the same.
 fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> {
-    let is_utf_16 = bytes.iter().take(4).any(|byte| *byte == 0)
-        || bytes.starts_with(b"\xff\xfe")
-        || bytes.starts_with(b"\xfe\xff");
-    let Some(error) = str::from_utf8(bytes).err().filter(|_| !is_utf_16) else {
+    let is_guessed = ListEncoding::of(bytes, false) == ListEncoding::CodePage;
+    let Some(error) = str::from_utf8(bytes).err().filter(|_| is_guessed) else {
         return Ok(None);
     };
 
@@ -153,11 +158,12 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
 
 fn build_roster(
     table: &RosterTable,
+    encoding: ListEncoding,
     options: RosterOptions<'_>,
 ) -> Result<UserRoster, Vec<String>> {
     let RosterTable { rows, source, .. } = table;
-    let columns =
-        RosterColumns::detect(table, options.id_column).map_err(|mistake| vec![mistake])?;
+    let columns = RosterColumns::detect(table, encoding, options.id_column)
+        .map_err(|mistake| vec![mistake])?;
     let mut roster = columns.empty_roster();
     roster.notes.extend(table.notes.iter().cloned());
     let unit = match source {
@@ -220,6 +226,7 @@ fn build_roster(
             RosterFormat::Json | RosterFormat::Scim | RosterFormat::Ldif => (Ok(()), false),
         };
         let shape = shape.and_then(|()| columns.check_no_heading(cells));
+        let shape = shape.and_then(|()| columns.check_export(cells));
         is_refused |= shape.is_err();
 
         if let Err(mistake) = shape.and_then(|()| take()) {

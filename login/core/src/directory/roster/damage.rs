@@ -1,0 +1,103 @@
+//! Finds names that were damaged on their way from the directory, by a conversion to an encoding that lacks their
+//! letters or from the wrong one. Stored, they would garble names, merge groups and drop memberships.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+/// No word of a language that Windows-1252 is for has as many letters beyond ASCII in a row.
+const FOREIGN_RUN_LEN: usize = 4;
+
+const EXPORT_AGAIN: &str =
+    "a character was corrupted by an earlier conversion; export the list again as UTF-8";
+const LOST_LETTERS: &str = "the export has replaced letters with question marks, as Windows PowerShell does by default; \
+    export the list again as UTF-8, such as with `Export-Csv -Encoding UTF8`";
+const MAYBE_A_LOST_LETTER: &str = "the export may have replaced a letter with that question mark; export the list again as \
+    UTF-8 with a byte-order mark, such as with `Export-Csv -Encoding UTF8`, or remove the question mark from the name";
+const OTHER_CODE_PAGE: &str = "the file is neither UTF-8 nor Windows-1252; save it as UTF-8";
+
+/// The byte of each character of Windows-1252 beyond ASCII.
+static WINDOWS_1252_BYTES: LazyLock<HashMap<char, u8>> = LazyLock::new(|| {
+    let entry = |byte| Some((base::text::decode(&[byte]).ok()?.chars().next()?, byte));
+    (0x80..=0xff).filter_map(entry).collect()
+});
+
+/// What a list's file shows of the encoding in which it was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ListEncoding {
+    /// It can hold any letter.
+    Unicode,
+    /// It has no letter beyond ASCII, perhaps because it cannot hold any.
+    Ascii,
+    /// It was read as Windows-1252.
+    CodePage,
+}
+
+/// What is wrong with a cell, and its remedy.
+pub(super) struct CellDamage {
+    pub(super) advice: &'static str,
+    /// The whole export has gone wrong, so the entries that look right cannot be trusted either.
+    pub(super) spoils_the_list: bool,
+}
+
+impl ListEncoding {
+    /// `has_other_letters` is whether some cell goes beyond ASCII, which JSON and LDIF can do in an ASCII file.
+    pub(super) fn of(bytes: &[u8], has_other_letters: bool) -> Self {
+        let is_utf_16 = bytes.iter().take(4).any(|byte| *byte == 0)
+            || bytes.starts_with(b"\xff\xfe")
+            || bytes.starts_with(b"\xfe\xff");
+
+        if !is_utf_16 && str::from_utf8(bytes).is_err() {
+            Self::CodePage
+        } else if is_utf_16 || has_other_letters || !bytes.is_ascii() {
+            Self::Unicode
+        } else {
+            Self::Ascii
+        }
+    }
+
+    pub(super) fn damage_in(self, cell: &str) -> Option<CellDamage> {
+        let is_lossy = self != Self::Unicode;
+        let (advice, spoils_the_list) = if has_question_mark_within_a_word(cell) {
+            (LOST_LETTERS, is_lossy)
+        } else if self == Self::CodePage && has_foreign_run(cell) {
+            (OTHER_CODE_PAGE, true)
+        } else if is_lossy && cell.contains('?') {
+            // `Jos?` and `Who?` look the same, unless the file could have held the letter.
+            (MAYBE_A_LOST_LETTER, false)
+        } else if cell.contains('\u{fffd}') || is_misread_utf_8(cell) {
+            (EXPORT_AGAIN, false)
+        } else {
+            return None;
+        };
+
+        Some(CellDamage {
+            advice,
+            spoils_the_list,
+        })
+    }
+}
+
+fn has_question_mark_within_a_word(text: &str) -> bool {
+    let mut rests = text.match_indices('?').map(|(at, _)| &text[at + 1..]);
+    rests.any(|rest| rest.starts_with(|c: char| c == '?' || c.is_alphanumeric()))
+}
+
+fn has_foreign_run(text: &str) -> bool {
+    text.split(|c: char| c.is_ascii())
+        .any(|run| run.chars().count() >= FOREIGN_RUN_LEN)
+}
+
+/// Whether the text is UTF-8 that was read as Windows-1252, such as `JÃ¶rg`.
+fn is_misread_utf_8(text: &str) -> bool {
+    // These two end words, and would pass for UTF-8 before a closing quotation mark.
+    if text.is_ascii() || text.contains(['É', 'ß']) {
+        return false;
+    }
+
+    let byte_of = |c: char| match c.is_ascii() {
+        true => u8::try_from(c).ok(),
+        false => WINDOWS_1252_BYTES.get(&c).copied(),
+    };
+    let bytes: Option<Vec<u8>> = text.chars().map(byte_of).collect();
+    bytes.is_some_and(|bytes| str::from_utf8(&bytes).is_ok())
+}
