@@ -11,6 +11,7 @@ use crate::app_fields;
 pub(crate) enum ConsoleAction {
     Add {
         user: UserDetails,
+        groups: Vec<String>,
         by_mail: bool,
     },
     /// A change to a user that the help desk may make too.
@@ -65,6 +66,9 @@ impl ConsoleAction {
         Some(match path {
             "/add" => Self::Add {
                 user: newcomer(),
+                groups: app_fields::lines(&field("member_of"))
+                    .map(str::to_owned)
+                    .collect(),
                 by_mail: is_ticked("mail"),
             },
             "/invite" => change(HelpDeskChange::Invite {

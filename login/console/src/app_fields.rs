@@ -129,6 +129,11 @@ pub(crate) fn with_labels(message: &str) -> String {
     text
 }
 
+/// The values in a box that has one in each line.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty())
+}
+
 pub(crate) fn parse_form(form: &FormParams) -> AppSettingsPatch {
     let text = |name: &str| {
         form.get(name)
@@ -137,8 +142,7 @@ pub(crate) fn parse_form(form: &FormParams) -> AppSettingsPatch {
     };
 
     let value = |AppFormField { key, kind, .. }: &AppFormField| {
-        let lines = text(key).unwrap_or_default().lines().map(str::trim);
-        let lines = Vec::from_iter(lines.filter(|line| !line.is_empty()));
+        let lines = Vec::from_iter(lines(text(key).unwrap_or_default()));
         Some(match kind {
             FormFieldKind::Text => json!(text(key)),
             FormFieldKind::Switch => json!(text(key).is_some()),

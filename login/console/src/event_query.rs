@@ -1,5 +1,8 @@
 //! Which events the query of `/events` asks for, and the query of the page after it.
 
+use std::collections::BTreeMap;
+
+use base::error::refused;
 use base::time::Timestamp;
 use login::applications::FormParams;
 use login::{EventFilter, LoginEvent};
@@ -44,6 +47,25 @@ pub(crate) fn parse_filter(query: &FormParams) -> Option<EventFilter> {
             .and_then(|count| count.parse().ok())
             .unwrap_or(0),
     })
+}
+
+/// The id of the application that somebody has typed by its id or its name. `apps` has the names by their ids. Any
+/// other text stays as it is, since a removed application and a D-TA have events too.
+pub(crate) fn client_id(apps: &BTreeMap<String, String>, typed: &str) -> base::Result<String> {
+    let wanted = typed.to_lowercase();
+    let named = apps
+        .iter()
+        .filter(|(_, name)| name.to_lowercase() == wanted);
+    let ids = Vec::from_iter(named.map(|(id, _)| id.as_str()));
+    match ids[..] {
+        _ if apps.contains_key(typed) => Ok(typed.to_owned()),
+        [] => Ok(typed.to_owned()),
+        [id] => Ok(id.to_owned()),
+        _ => Err(refused(format!(
+            "several applications have this name; enter one of their client ids: {}",
+            ids.join(", ")
+        ))),
+    }
 }
 
 /// The address of the events before `shown`, which are the oldest first.

@@ -5,8 +5,8 @@
 //! the login service, and sends each request with the access token of the member who made it. It uses the types of
 //! `login` and `login_server`, but never opens their database.
 //!
-//! This file is the process, `sessions` has the sessions, `actions` reads the forms, `routes` answers each address, and
-//! `pages` has the HTML.
+//! This file is the process, `sessions` has the sessions, `actions` reads the forms, `submissions` carries each out
+//! once, `routes` answers each address, and `pages` has the HTML.
 #![forbid(unsafe_code)]
 // A failure that is ignored needs a reason.
 #![cfg_attr(
@@ -25,6 +25,7 @@ mod pages;
 pub mod relying_party;
 mod routes;
 mod sessions;
+mod submissions;
 mod verifier_client;
 
 use std::net::SocketAddr;

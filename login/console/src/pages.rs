@@ -4,6 +4,7 @@
 pub(crate) mod administration;
 pub(crate) mod app_form;
 mod events;
+pub(crate) mod groups;
 mod health;
 pub(crate) mod privileges;
 pub(crate) mod review;
@@ -28,6 +29,7 @@ use qrcode::render::svg;
 use server_support::http::{BufferedResponse, reply};
 
 use crate::event_query::EventPage;
+use crate::submissions::NONCE_FIELD;
 
 /// The limit on suggestions for one field. A browser becomes slow with more.
 pub(crate) const MAX_SUGGESTIONS: usize = 500;
@@ -35,6 +37,10 @@ const FAILURE_MESSAGE: &str = "the console got no usable answer from the login s
     the problem persists, tell the login service's operator, who can find the cause in the console's log";
 const NO_EMAIL: &str =
     "This login service sends no email, because its operator has not set that up.";
+const ALREADY_DONE: &str = "This form was sent before, and its change was made then. Nothing has changed now. If it created \
+    an invitation or a secret that you have not seen, create a new one.";
+/// As many digits of a device's identity as `dta user show` prints.
+const SHORT_ID_LEN: usize = 12;
 const NO_EVENTS: &str = "There are no events yet.";
 
 /// What every page of a session has.
@@ -100,15 +106,21 @@ pub(crate) fn error_page(status: u16, error: &base::Error) -> BufferedResponse {
 
 /// The page for somebody whose session ended before they sent a form. It has a link and no button, because a form may
 /// lead to this site only.
-pub(crate) fn session_ended_page() -> BufferedResponse {
+pub(crate) fn session_ended_page(ticket: &SecretText) -> BufferedResponse {
     let content = html! {
         p {
             "Your session has ended, so nothing has changed yet. The console has kept what you typed. "
             "After you enter your PIN, you can review and confirm the change."
         }
-        div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
+        (review::pin_links(ticket))
     };
     page(403, "Confirm that it is you", html! {}, content)
+}
+
+/// The page for somebody who sends a completed form again after their session has ended.
+pub(crate) fn already_done_page() -> BufferedResponse {
+    let content = html! { p { (ALREADY_DONE) } p { a href="/" { "Go to the start page" } } };
+    page(200, "Already done", html! {}, content)
 }
 
 impl PageContext<'_> {
@@ -205,7 +217,7 @@ impl PageContext<'_> {
                 device.identity
             );
             vec![
-                html! { (device.label) },
+                html! { (device.label) small { (short_id(&device.identity.to_string())) } },
                 badge(
                     BadgeColour::Notice.unless(device.state == DeviceState::Active),
                     device.state.as_str(),
@@ -214,7 +226,7 @@ impl PageContext<'_> {
                 html! { (format_time(device.last_login.unwrap_or_default())) },
                 html! {
                     @if device.state.is_shown_to_owner() && protected_group.is_none() {
-                        a href=(address) aria-label={ "Revoke: " (device.label) } { "Revoke" }
+                        a href=(address) aria-label={ "Revoke: " (device_name(device)) } { "Revoke" }
                     }
                 },
             ]
@@ -240,7 +252,7 @@ impl PageContext<'_> {
             (devices)
             @if let Some(sessions) = &user_view.sessions {
                 h2 { "Sessions" }
-                (self.sessions(user, sessions, protected_group.is_none()))
+                (self.sessions(user_view, sessions, protected_group.is_none()))
                 @if protected_group.is_none() && !sessions.is_empty() {
                     div.actions { (self.form("/end-sessions", html! { (hidden_user_fields(user)) button { "End all sessions" } })) }
                 }
@@ -252,21 +264,14 @@ impl PageContext<'_> {
         self.page(200, &user.name, content)
     }
 
-    fn sessions(&self, user: &User, sessions: &[SessionView], may_end: bool) -> Markup {
+    fn sessions(&self, user_view: &UserView, sessions: &[SessionView], may_end: bool) -> Markup {
+        let user = &user_view.user;
         let row = |session: &SessionView| {
-            let app = session.name.as_ref().or(session.application.as_ref());
-            let app = app.map_or("", String::as_str);
-            let place = match session.kind {
-                SessionKind::Browser => "The login service, in a browser".to_owned(),
-                SessionKind::Application => app.to_owned(),
-                SessionKind::Screen => format!("{app}, on another screen"),
-                SessionKind::Terminal => format!("{app}, in a terminal"),
-            };
-
+            let place = session_place(session);
             let end = html! { (hidden_user_fields(user)) (hidden("session", &session.id)) button aria-label={ "End: " (place) } { "End" } };
             vec![
                 html! { (place) },
-                html! { (format_time(session.began)) " on " (session.device) },
+                html! { (format_time(session.began)) " on " (session_device(session, user_view)) },
                 html! { (format_time(session.last_used)) },
                 html! { @if may_end { (self.form("/end-session", end)) } },
             ]
@@ -292,18 +297,18 @@ impl PageContext<'_> {
         let content = html! {
             form role="search" action="/events" {
                 label { "User name" input name="name" value=(typed("name")) list="name" autocomplete="off"; }
-                label { "Client id" input name="app" value=(typed("app")) list="app" autocomplete="off"; }
+                label { "Application" input name="app" value=(typed("app")) list="app" autocomplete="off"; }
                 label {
                     "Kind"
                     select name="what" {
                         option value="" { "all" }
-                        @for kind in LoginEvent::KINDS { option value=(kind) selected[*kind == typed("what")] { (kind.replace('-', " ")) } }
+                        @for (kind, words) in LoginEvent::described_kinds() { option value=(kind) selected[kind == typed("what")] { (words) } }
                     }
                 }
                 label { "Up to this day (UTC)" input type="date" name="day" value=(typed("day")); }
                 button.main { "Filter" }
                 (suggestions("name", names))
-                (suggestions("app", self.apps.keys()))
+                (suggestions("app", self.apps.values()))
             }
             @match &found {
                 Ok(EventPage { events, older }) => {
@@ -354,7 +359,7 @@ impl PageContext<'_> {
         device: &DeviceView,
     ) -> BufferedResponse {
         let fields = html! {
-            (hidden("name", &user_view.user.name))
+            (hidden_user_fields(&user_view.user))
             (hidden("device", &device.identity.to_string()))
             (checkbox("lost", "It is lost or stolen", true))
             button.main { "Revoke permanently" }
@@ -363,7 +368,7 @@ impl PageContext<'_> {
             p { "This device of " (user_link(&user_view.user.name)) " is signed out at once, and can never sign in again." }
             (self.form("/revoke", fields))
         };
-        self.page(200, &format!("Revoke “{}”?", device.label), content)
+        self.page(200, &format!("Revoke {}?", device_name(device)), content)
     }
 
     /// `typed` fills the form again after a `mistake`.
@@ -375,6 +380,12 @@ impl PageContext<'_> {
         let values = ["name", "full_name", "email"].map(|name| typed.get(name).unwrap_or_default());
         let fields = html! {
             (person_fields(values))
+            @if self.is_admin {
+                label {
+                    "Groups" small { "One per line." }
+                    textarea name="member_of" rows="2" { (typed.get("member_of").unwrap_or_default()) }
+                }
+            }
             (alert(mistake))
             @if self.sends_email {
                 (checkbox("mail", "Send the invitation by email", typed.get("mail").is_some()))
@@ -408,15 +419,35 @@ impl PageContext<'_> {
     }
 
     pub(crate) fn error_page(&self, status: u16, text: &str) -> BufferedResponse {
-        self.page(
-            status,
-            "That did not work",
-            html! { p { (format_reason(text)) } },
-        )
+        self.error_page_about(status, text, None)
+    }
+
+    /// `subject` is the address of the user or the application that was to be changed.
+    pub(crate) fn error_page_about(
+        &self,
+        status: u16,
+        text: &str,
+        subject: Option<&str>,
+    ) -> BufferedResponse {
+        let content = html! {
+            p { (format_reason(text)) }
+            @if let Some(subject) = subject { (current_state_link(subject)) }
+        };
+        self.page(status, "That did not work", content)
+    }
+
+    pub(crate) fn already_done_page(&self) -> BufferedResponse {
+        self.page(200, "Already done", html! { p { (ALREADY_DONE) } })
     }
 
     fn form(&self, path: &str, fields: Markup) -> Markup {
-        html! { form method="post" action=(path) { (hidden("token", &self.csrf_token.0)) (fields) } }
+        html! {
+            form method="post" action=(path) {
+                (hidden("token", &self.csrf_token.0))
+                (hidden(NONCE_FIELD, &login::random::<16>().to_string()))
+                (fields)
+            }
+        }
     }
 
     fn page(&self, status: u16, title: &str, content: Markup) -> BufferedResponse {
@@ -527,7 +558,50 @@ fn inviter_label(device: &DeviceView, all: &[DeviceView]) -> String {
     let sponsor = all
         .iter()
         .find(|one| Some(one.identity) == device.added_by.device());
-    sponsor.map_or_else(|| device.added_by.display_name(), |one| one.label.clone())
+    sponsor.map_or_else(|| device.added_by.display_name(), device_name)
+}
+
+/// Many devices have the same label, so a device is never named by its label alone.
+fn device_name(device: &DeviceView) -> String {
+    describe_device(
+        &device.label,
+        &device.identity.to_string(),
+        device.enrolled_at,
+    )
+}
+
+fn describe_device(label: &str, identity: &str, enrolled_at: Seconds) -> String {
+    format!(
+        "“{label}” ({}, set up {})",
+        short_id(identity),
+        format_time(enrolled_at)
+    )
+}
+
+fn short_id(identity: &str) -> &str {
+    identity.get(..SHORT_ID_LEN).unwrap_or(identity)
+}
+
+fn session_place(session: &SessionView) -> String {
+    let app = session.name.as_ref().or(session.application.as_ref());
+    let app = app.map_or("", String::as_str);
+    match session.kind {
+        SessionKind::Browser => "The login service, in a browser".to_owned(),
+        SessionKind::Application => app.to_owned(),
+        SessionKind::Screen => format!("{app}, on another screen"),
+        SessionKind::Terminal => format!("{app}, in a terminal"),
+    }
+}
+
+/// The device on which the session's PIN was typed.
+fn session_device(session: &SessionView, owner: &UserView) -> String {
+    let device = (owner.devices.iter()).find(|one| Some(one.identity) == session.device_id);
+    device.map_or_else(|| session.device.clone(), device_name)
+}
+
+/// A reload would send a refused form again, so its page has this link.
+fn current_state_link(address: &str) -> Markup {
+    html! { p { a href=(address) { "See how it is now" } } }
 }
 
 /// A list, so that a screen reader gets the figures and a narrow screen can wrap it.

@@ -4,6 +4,7 @@ mod administration;
 
 use base::ExitKind;
 use base::error::refused;
+use login::administration::{AdminAppRequest, AdminUserRequest};
 use login::applications::FormParams;
 use login::help_desk::HelpDeskChange;
 use login::settings::HelpDesk;
@@ -36,10 +37,12 @@ pub(crate) struct ConsoleRequest<'a> {
 
 /// What has become of an action.
 pub(crate) enum ActionOutcome {
-    /// The action was carried out, or refused.
     Done(BufferedResponse),
-    /// Nothing has changed. The reply leads to the PIN or to the review, for which the action must be kept.
-    Pending(BufferedResponse),
+    /// The action was refused, or the verifier has not answered. Its form may be sent again.
+    Failed(BufferedResponse),
+    // After these two, nothing has changed, and the action must be kept for its review.
+    NeedsPin,
+    NeedsReview,
 }
 
 impl ConsoleRequest<'_> {
@@ -125,7 +128,11 @@ impl ConsoleRequest<'_> {
     async fn find_events(&self, query: &FormParams) -> Result<EventPage, ConsoleActionError> {
         let no_date =
             || ConsoleActionError::Other(refused("the day must be a date such as 2030-01-31"));
-        let filter = event_query::parse_filter(query).ok_or_else(no_date)?;
+        let mut filter = event_query::parse_filter(query).ok_or_else(no_date)?;
+        if let Some(typed) = &filter.client {
+            let id = event_query::client_id(self.context.apps, typed);
+            filter.client = Some(id.map_err(ConsoleActionError::Other)?);
+        }
         let request = HelpDeskRequest::Events {
             name: event_query::non_empty_field(query, "name"),
             most: EVENTS_PER_PAGE as u32 + 1,
@@ -165,7 +172,11 @@ impl ConsoleRequest<'_> {
     ) -> BufferedResponse {
         let page = async {
             let review = match action {
-                ConsoleAction::Add { user, by_mail } => pages::review::for_add_user(user, *by_mail),
+                ConsoleAction::Add {
+                    user,
+                    groups,
+                    by_mail,
+                } => pages::review::for_add_user(user, groups, *by_mail),
                 ConsoleAction::Change { name, change } => {
                     pages::review::for_help_desk_change(&self.fetch_user(name).await?, change)
                 }
@@ -193,12 +204,24 @@ impl ConsoleRequest<'_> {
     /// Carries out `action`. `form` is what it was read from, and fills the page again after a mistake.
     pub(crate) async fn perform(&self, action: ConsoleAction, form: &FormParams) -> ActionOutcome {
         if let Err(declined) = self.ensure_same_user(&action, form).await {
-            return ActionOutcome::Done(self.page_or_error(Err(declined)));
+            return ActionOutcome::Failed(self.page_or_error(Err(declined)));
         }
 
+        let subject = subject_url(&action);
         let page = match action {
-            ConsoleAction::Add { user, by_mail } => {
-                match self.send(HelpDeskRequest::Add { user, by_mail }).await {
+            ConsoleAction::Add {
+                user,
+                groups,
+                by_mail,
+            } => {
+                match self
+                    .send(HelpDeskRequest::Add {
+                        user,
+                        groups,
+                        by_mail,
+                    })
+                    .await
+                {
                     Err(ConsoleActionError::Other(error)) if error.exit() == ExitKind::Refused => {
                         Ok(self.context.add_user_page(form, Some(&error.to_string())))
                     }
@@ -219,13 +242,12 @@ impl ConsoleRequest<'_> {
         };
 
         match page {
-            Err(ConsoleActionError::NeedsPin) => {
-                ActionOutcome::Pending(self.context.pin_required_page())
-            }
-            Err(ConsoleActionError::NeedsReview) => {
-                ActionOutcome::Pending(see_other(pages::review::REVIEW_PATH))
-            }
-            page => ActionOutcome::Done(self.page_or_error(page)),
+            Err(ConsoleActionError::NeedsPin) => ActionOutcome::NeedsPin,
+            Err(ConsoleActionError::NeedsReview) => ActionOutcome::NeedsReview,
+            Err(declined) => ActionOutcome::Failed(self.error_page(declined, subject.as_deref())),
+            // The form again, with its mistake.
+            Ok(page) if page.status().is_client_error() => ActionOutcome::Failed(page),
+            Ok(page) => ActionOutcome::Done(page),
         }
     }
 
@@ -259,14 +281,18 @@ impl ConsoleRequest<'_> {
     }
 
     fn page_or_error(&self, page: PageResult) -> BufferedResponse {
-        page.unwrap_or_else(|declined| {
-            let error = base::Error::from(declined);
-            let status = match error.exit() {
-                ExitKind::Refused => 409,
-                _ => 503,
-            };
-            self.context.error_page(status, &pages::reason_for(&error))
-        })
+        page.unwrap_or_else(|declined| self.error_page(declined, None))
+    }
+
+    /// `subject` is the address of the user or the application that was to be changed.
+    fn error_page(&self, declined: ConsoleActionError, subject: Option<&str>) -> BufferedResponse {
+        let error = base::Error::from(declined);
+        let status = match error.exit() {
+            ExitKind::Refused => 409,
+            _ => 503,
+        };
+        self.context
+            .error_page_about(status, &pages::reason_for(&error), subject)
     }
 
     async fn fetch_user(&self, name: &str) -> Result<UserView, ConsoleActionError> {
@@ -278,5 +304,23 @@ impl ConsoleRequest<'_> {
         request: HelpDeskRequest,
     ) -> Result<T, ConsoleActionError> {
         self.verifier.send(self.access_token, request).await
+    }
+}
+
+/// The page that shows what `action` concerns, as it is now.
+fn subject_url(action: &ConsoleAction) -> Option<String> {
+    match action {
+        ConsoleAction::App {
+            request: AdminAppRequest::Add { .. },
+            ..
+        } => None,
+        ConsoleAction::App { id, .. } => Some(pages::administration::app_url(id)),
+        // That name is typed, and may be nobody's.
+        ConsoleAction::User {
+            request: AdminUserRequest::Join(_),
+            seen: None,
+            ..
+        } => None,
+        _ => action.user().map(pages::user_url),
     }
 }

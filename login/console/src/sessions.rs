@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base::error::refused;
+use base::error::{failed, refused};
 use base::sync::lock;
 use base::{ExitKind, Hash, Result};
 use bytes::Bytes;
@@ -25,16 +25,14 @@ use server_support::http::{BufferedResponse, read_body, see_other};
 use subtle::ConstantTimeEq;
 
 use crate::Config;
-use crate::actions::ConsoleAction;
-use crate::pages::review::REVIEW_PATH;
+use crate::pages::review::{CANCEL_PATH, CONFIRM_PATH, REVIEW_PATH, with_ticket};
 use crate::pages::{self, PageContext};
 use crate::relying_party::{CompletedSignIn, RelyingParty};
-use crate::routes::{ActionOutcome, ConsoleRequest, NOT_FOUND_MESSAGE};
+use crate::routes::ConsoleRequest;
+use crate::submissions::{FormHistory, SubmittedForm};
 use crate::verifier_client::{ConsoleActionError, VerifierClient};
 
 const SESSION_COOKIE: &str = "session";
-/// The path that sends a member to type the PIN for an action. They come back to its review page.
-const CONFIRM_PATH: &str = "/confirm";
 /// How long after its PIN the console still recognises a session's forms. The verifier ends the session much sooner.
 const SESSION_RETENTION: Seconds = DAY;
 /// A form of this size still fits into one request to the verifier.
@@ -62,17 +60,16 @@ struct ConsoleSession {
     /// The CSRF token, which each form carries and no other site can know. The part before its dot stays the same when
     /// the same person signs in again in this browser.
     csrf_token: SecretText,
-    /// The action that awaits review. Opening any other page drops it.
-    pending: Mutex<Option<PendingAction>>,
+    forms: Arc<FormHistory>,
 }
 
-/// An action that waits for a fresh PIN, or for the click on its review page.
-#[derive(Clone)]
-struct PendingAction {
-    action: ConsoleAction,
-    form: FormParams,
-    /// The review page's button carries this value, so a click counts only for the action that the page showed.
-    ticket: SecretText,
+/// All that a member's request needs. It borrows nothing, so it can outlast its connection.
+struct MemberVisit {
+    verifier: VerifierClient,
+    session: Arc<ConsoleSession>,
+    member: ConsoleMembership,
+    path: String,
+    logout: String,
 }
 
 impl ConsoleSession {
@@ -86,17 +83,20 @@ impl ConsoleSession {
     }
 
     /// Reads a form that comes from a page of this session, or of an earlier one of the same person in this browser.
-    async fn read_form(&self, body: Incoming) -> Result<FormParams> {
+    async fn read_form(&self, path: &str, body: Incoming) -> Result<SubmittedForm> {
         let body = tokio::time::timeout(FORM_TIMEOUT, read_body(body, MAX_FORM_LEN)).await;
         let body = body.ok().and_then(Result::ok);
-        let form = FormParams::parse(&body.ok_or_else(|| {
-            refused(format!(
-                "the form is incomplete, or larger than {} KiB",
-                MAX_FORM_LEN >> 10
-            ))
-        })?);
+        let form = SubmittedForm::parse(
+            path,
+            &body.ok_or_else(|| {
+                refused(format!(
+                    "the form is incomplete, or larger than {} KiB",
+                    MAX_FORM_LEN >> 10
+                ))
+            })?,
+        );
 
-        let token = form.get("token").unwrap_or_default();
+        let token = form.fields.get("token").unwrap_or_default();
         if !constant_time_eq(lineage_of(token), self.lineage()) {
             return Err(refused(
                 "this form is from an expired session, or from another website, so nothing was changed",
@@ -105,30 +105,58 @@ impl ConsoleSession {
         Ok(form)
     }
 
-    fn has_shown(&self, form: &FormParams) -> bool {
-        constant_time_eq(form.get("token").unwrap_or_default(), &self.csrf_token.0)
+    fn has_shown(&self, form: &SubmittedForm) -> bool {
+        constant_time_eq(
+            form.fields.get("token").unwrap_or_default(),
+            &self.csrf_token.0,
+        )
+    }
+}
+
+impl MemberVisit {
+    fn request(&self) -> ConsoleRequest<'_> {
+        let member = &self.member;
+        ConsoleRequest {
+            verifier: &self.verifier,
+            access_token: &self.session.sign_in.access_token,
+            desk: &member.desk,
+            admin_group: member.admin_group.as_deref(),
+            context: PageContext {
+                path: &self.path,
+                name: &member.name,
+                is_admin: member.administers,
+                apps: &member.apps,
+                groups_imported_at: member.groups_imported_at,
+                sends_email: member.sends_email.unwrap_or(true),
+                csrf_token: &self.session.csrf_token,
+                logout: &self.logout,
+            },
+        }
     }
 
-    /// Returns the action that a form sent to `path` asks for, and the form that it was typed into. Clears any pending
-    /// action.
-    fn take_action(&self, path: &str, sent: &FormParams) -> Option<(ConsoleAction, FormParams)> {
-        let pending = lock(&self.pending).take();
-        if path != REVIEW_PATH {
-            return Some((ConsoleAction::from_form(path, sent)?, sent.clone()));
+    async fn show(&self, query: &FormParams) -> BufferedResponse {
+        let request = self.request();
+        if self.path != REVIEW_PATH {
+            return request.show(&self.path, query).await;
         }
 
-        let shown =
-            pending.filter(|pending| sent.get("ticket") == Some(pending.ticket.0.as_str()))?;
-        Some((shown.action, shown.form))
+        match self
+            .session
+            .forms
+            .pending(query.get("ticket").unwrap_or_default())
+        {
+            Some(pending) => request.review(&pending.action, &pending.ticket).await,
+            None => request.context.nothing_waits_page(),
+        }
     }
 
-    fn set_pending(&self, action: ConsoleAction, form: FormParams) {
-        let ticket = SecretText::random_long();
-        *lock(&self.pending) = Some(PendingAction {
-            action,
-            form,
-            ticket,
-        });
+    async fn submit(self, sent: SubmittedForm) -> BufferedResponse {
+        let from_this_session = self.session.has_shown(&sent);
+        let request = self.request();
+        self.session
+            .forms
+            .submit(&request, &sent, from_this_session)
+            .await
     }
 }
 
@@ -200,11 +228,18 @@ impl ConsoleServer {
         if let ("/", Some(state)) = (path, query.get("state")) {
             return self.complete_sign_in(head, &query, state).await;
         }
+        let ticket = query.get("ticket").unwrap_or_default();
         if path == CONFIRM_PATH {
             return self
                 .relying_party
-                .send_to_login(&[("prompt", "login")], REVIEW_PATH)
+                .send_to_login(&[("prompt", "login")], &with_ticket(REVIEW_PATH, ticket))
                 .await;
+        }
+        if path == CANCEL_PATH {
+            if let Some(session) = self.find_session(head) {
+                session.forms.cancel(ticket);
+            }
+            return Ok(see_other("/"));
         }
 
         let (session, member) = match self.authenticate(head).await {
@@ -226,70 +261,23 @@ impl ConsoleServer {
         };
 
         let logout = self.relying_party.logout_url(&session.sign_in).await?;
-        let request = ConsoleRequest {
-            verifier: &self.verifier,
-            access_token: &session.sign_in.access_token,
-            desk: &member.desk,
-            admin_group: member.admin_group.as_deref(),
-            context: PageContext {
-                path,
-                name: &member.name,
-                is_admin: member.administers,
-                apps: &member.apps,
-                groups_imported_at: member.groups_imported_at,
-                sends_email: member.sends_email.unwrap_or(true),
-                csrf_token: &session.csrf_token,
-                logout: logout.as_str(),
-            },
+        let visit = MemberVisit {
+            verifier: self.verifier.clone(),
+            session,
+            member,
+            path: path.to_owned(),
+            logout: logout.as_str().to_owned(),
         };
-        let none_waits = || {
-            let none = "no change is waiting for your confirmation. If your change was not applied, submit the form again";
-            request.context.error_page(409, none)
-        };
-
         if head.method != Method::POST {
-            let pending = match path {
-                REVIEW_PATH => lock(&session.pending).clone(),
-                _ => {
-                    lock(&session.pending).take();
-                    return Ok(request.show(path, &query).await);
-                }
-            };
-            return Ok(match pending {
-                Some(pending) => request.review(&pending.action, &pending.ticket).await,
-                None => none_waits(),
-            });
+            return Ok(visit.show(&query).await);
         }
 
-        let sent = session.read_form(body).await?;
-        let Some((action, form)) = session.take_action(path, &sent) else {
-            return Ok(match path {
-                REVIEW_PATH => none_waits(),
-                _ => request.context.error_page(404, NOT_FOUND_MESSAGE),
-            });
-        };
-        // A PIN has been typed since the form was shown, and a PIN never stands for consent to an action.
-        if !session.has_shown(&sent) {
-            session.set_pending(action, form);
-            return Ok(see_other(REVIEW_PATH));
-        }
-
+        let sent = visit.session.read_form(path, body).await?;
         // From here on, a shutdown waits for this request.
         visitor.activity.mark_authenticated();
-        let seen = sent.get("seen").filter(|_| path == REVIEW_PATH);
-        Ok(
-            match request
-                .perform(action.clone().with_reviewed_version(seen), &form)
-                .await
-            {
-                ActionOutcome::Done(reply) => reply,
-                // The action is held without `seen`, because whoever types the PIN gets a review of their own.
-                ActionOutcome::Pending(reply) => {
-                    session.set_pending(action, form);
-                    reply
-                }
-            },
-        )
+        // A second click makes the browser drop the first connection, and this future with it. The task goes on, so the
+        // second request finds its reply.
+        tokio::spawn(visit.submit(sent)).await.map_err(failed)
     }
 
     /// Answers a form whose session has ended.
@@ -297,12 +285,17 @@ impl ConsoleServer {
         let session = self
             .find_session(head)
             .ok_or(ConsoleActionError::SignedOut)?;
-        let sent = session.read_form(body).await?;
-        let submitted = session.take_action(head.uri.path(), &sent);
-        let (action, form) = submitted.ok_or(ConsoleActionError::SignedOut)?;
+        let path = head.uri.path();
+        let sent = session.read_form(path, body).await?;
+        if session.forms.has_completed(&sent).await {
+            return Ok(pages::already_done_page());
+        }
 
-        session.set_pending(action, form);
-        Ok(pages::session_ended_page())
+        let wanted = session.forms.action_of(path, &sent);
+        let ticket = session
+            .forms
+            .hold(wanted.ok_or(ConsoleActionError::SignedOut)?);
+        Ok(pages::session_ended_page(&ticket))
     }
 
     async fn complete_sign_in(
@@ -327,11 +320,12 @@ impl ConsoleServer {
             Some(old) => SecretText(old.lineage().to_owned()),
             None => SecretText::random_long(),
         };
-        let pending = earlier.and_then(|old| lock(&old.pending).take());
 
         let session = ConsoleSession {
             csrf_token: SecretText(format!("{}.{}", lineage.0, SecretText::random_long().0)),
-            pending: Mutex::new(pending.filter(|_| sign_in.return_path == REVIEW_PATH)),
+            forms: earlier
+                .map(|old| Arc::clone(&old.forms))
+                .unwrap_or_default(),
             sign_in,
         };
         let cookie = SecretText::random_long();

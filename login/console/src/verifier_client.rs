@@ -18,6 +18,7 @@ use tokio::net::UnixStream;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_REPLY_LEN: usize = 8 << 20;
 
+#[derive(Clone)]
 pub(crate) struct VerifierClient {
     pub(crate) socket: PathBuf,
     /// What an older `console.toml` says of the help desk. The verifier trusts it only if the console runs as the

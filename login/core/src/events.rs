@@ -201,6 +201,24 @@ impl LoginEventKind {
 impl LoginEvent {
     pub const KINDS: &[&str] = <LoginEventKind as strum::VariantNames>::VARIANTS;
 
+    /// Each kind with its sentence about nobody in particular, in the alphabetical order of the sentences.
+    pub fn described_kinds() -> Vec<(&'static str, String)> {
+        let describe = |name: &&'static str| {
+            let text = (name.parse::<LoginEventKind>().ok()?.sentence())
+                .replace("the application {app}", "{app}")
+                .replace("The D-TA {app}", "A D-TA")
+                .replace("the D-TA {app}", "a D-TA")
+                .replace("{app}", "an application")
+                .replace("{user}", "a user");
+            let (first, rest) = text.split_at_checked(1)?;
+            Some((*name, first.to_uppercase() + rest))
+        };
+
+        let mut kinds = Vec::from_iter(Self::KINDS.iter().filter_map(describe));
+        kinds.sort_by(|(_, one), (_, other)| one.cmp(other));
+        kinds
+    }
+
     /// Whether `address` is that of an application which has called the login service, and not that of a person's browser.
     pub fn is_call_of_an_application(&self) -> bool {
         matches!(

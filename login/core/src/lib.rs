@@ -59,6 +59,7 @@ mod store;
 mod tests;
 pub mod translations;
 mod user_changes;
+mod user_search;
 
 pub use context::LoginContext;
 pub use directory::revocations::{DeviceEndReason, RevocationListExtent};
@@ -70,7 +71,9 @@ pub use flows::pin::{CountedPinAnswer, TestedPinAnswer};
 pub use flows::{administration, help_desk, miracl};
 pub use proof::browser_sessions::BrowserCookies;
 pub use proof::pin_attempts::SuccessfulLogin;
-pub use records::{DailyLoginCounts, DeviceState, LoginEvent, User, UserFilter, UserStatusFilter};
+pub use records::{
+    DailyLoginCounts, DeviceState, LoginEvent, SkippedReminders, User, UserFilter, UserStatusFilter,
+};
 pub use secrets::{MacKey, SecretText, random};
 pub use store::{
     BackupTrust, CarriedRestrictions, ConnectionLimit, DatabaseLocation, DatabaseStartupState,

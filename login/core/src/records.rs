@@ -85,6 +85,15 @@ pub enum UserStatusFilter {
     Disabled,
 }
 
+/// How many users without a device get no reminder, for each reason.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SkippedReminders {
+    pub had_a_device: u32,
+    pub still_invited: u32,
+    pub no_address: u32,
+    pub withdrawn: u32,
+}
+
 /// Operators' programs read `disabled` as true or false.
 mod whether {
     use serde::{Deserialize, Deserializer, Serializer};
@@ -485,6 +494,11 @@ pub struct LoginEvent {
     /// The user's permanent identifier. A verifier of an earlier release does not report it.
     #[serde(default)]
     pub sub: Option<String>,
+    /// The device's label and its time of enrolment, while the database has the device. The log has neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_label: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_enrolled_at: Option<Seconds>,
     #[serde(flatten)]
     pub changes: UserChanges,
 }

@@ -33,8 +33,11 @@ const join = async (group) => {
 await ada.goto(`${DESK}/user?name=kim`);
 await join('root');
 await examine(ada, 'console-confirm', 'Nothing has changed yet');
+const reviewOf = (page) => `${DESK}/confirmed${page.match(/\?ticket=\w+/)[0]}`;
+const cancelled = reviewOf(await ada.content());
 await click(ada, 'Cancel');
-await ada.goto(`${DESK}/confirmed`);
+await sees(ada, 'Latest events');
+await ada.goto(cancelled);
 await sees(ada, 'no change is waiting');
 // Leaving a group can uncover another claim rule, so it needs the PIN too.
 await ada.goto(`${DESK}/user?name=kim`);
@@ -64,14 +67,17 @@ for (const [path, form, sentence] of [
   ['/app/secret', { id: 'site' }, /secret of the application site.*enrol a device for anybody/s],
   ['/app/remove', { id: 'site' }, /Remove the application site/],
 ]) {
-  assert.equal((await post(path, { token, ...form })).status(), 428, path);
-  await ada.goto(`${DESK}/confirmed`);
+  const held = await post(path, { token, ...form });
+  assert.equal(held.status(), 428, path);
+  await ada.goto(reviewOf(await held.text()));
   assert.match(await ada.innerText('main'), sentence);
 }
 // A click counts only for the order that its page showed.
 await post('/remove', { token, name: 'kim' });
 await click(ada, 'Apply the change');
-await sees(ada, 'no change is waiting');
+await sees(ada, 'This change needs your PIN');
+await ada.goto(reviewOf(await ada.content()));
+await sees(ada, 'Remove the application site');
 
 // The PIN alone carries nothing out.
 await ada.goto(`${DESK}/user?name=kim`);
@@ -134,7 +140,8 @@ dta('app', 'set', 'notes', '--scope', 'email');
 await ada.getByLabel('Allowed groups').fill('staff');
 await click(ada, 'Save');
 await sees(ada, 'somebody has changed it');
-await ada.goto(`${DESK}/app?id=notes`);
+await click(ada, 'See how it is now');
+await sees(ada, 'Failed calls');
 await ada.getByLabel('Allowed groups').fill('staff');
 await click(ada, 'Save');
 await click(ada, 'Generate a new secret');

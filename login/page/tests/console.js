@@ -52,7 +52,10 @@ assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 sign-in|2 sign-ins
 if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
 
 const events = await hana.getByRole('region', { name: 'Events' }).innerText();
-assert.match(events, /hana signed in to console.\s+the application, at /);
+assert.match(
+  events,
+  /hana signed in to console.\s+Device: “Chrome on Linux” \(\w{12}, set up .*\s+the application, at /,
+);
 assert.match(events, /\(redirect URIs\): “https:[^]*an operator \(/);
 assert.doesNotMatch(events, /uid \d|[[{"]/);
 
@@ -106,7 +109,7 @@ await examine(hana, 'console-users', 'eve@example.com');
 await click(hana, EVE);
 await click(hana, 'Disable');
 await click(hana, 'Enable');
-await click(hana, 'Revoke: Chrome on Linux');
+await click(hana, /^Revoke: “Chrome on Linux”/);
 await examine(hana, 'console-revoke', 'can never sign in again');
 await click(hana, 'Revoke permanently');
 await examine(hana, 'console-user', 'revoked');
@@ -128,6 +131,7 @@ assert.equal(await post('/disable', { name: 'ivan' }), 403);
 assert.equal(await post('/disable', { name: 'ivan', token: token.toLowerCase() }), 403);
 for (const path of ['/invite', '/disable']) assert.equal(await post(path, { name: 'HANA', token }), 409);
 assert.equal(await post('/add', { name: 'mole', groups: 'desk', token }), 200);
+assert.equal(await post('/add', { name: 'vole', member_of: 'desk', token }), 409);
 for (const [name, why] of Object.entries({
   ivan: /No email was sent. This login service sends no email/,
   mole: /No email was sent, because this user has no email address/,
@@ -159,8 +163,8 @@ assert.match(await notice.innerText(), /overdue since 20/);
 assert.match(dta('doctor', '--root', '.'), /WARN import +overdue since 20/);
 
 // A form from before her last PIN is shown to her first.
-assert.equal(await post('/disable', { name: 'ivan', token }), 303);
-await hana.goto(`${DESK}/confirmed`);
+const held = await hana.request.post(`${DESK}/disable`, { form: { name: 'ivan', token }, maxRedirects: 0 });
+await hana.goto(DESK + held.headers().location);
 await sees(hana, 'Disable ivan.');
 assert.equal(JSON.parse(dta('user', 'show', 'ivan', '--json')).disabled, false);
 await click(hana, 'Apply the change');

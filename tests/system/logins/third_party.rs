@@ -193,6 +193,15 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
 }
 
 #[test]
+fn over_tls_a_form_of_the_console_that_is_sent_twice_acts_once() {
+    at_the_console("second-click", |instance| {
+        let script = "cat >>mailbox; while [ -e mail-is-slow ]; do sleep 0.05; done";
+        instance.write("sendmail", script);
+        "mail_command = ['sh', 'sendmail']".to_owned()
+    });
+}
+
+#[test]
 fn the_console_shows_a_stolen_key_until_an_administrator_acknowledges_it() {
     at_the_console("alarm", |_| String::new());
 }

@@ -1,12 +1,9 @@
-//! The pages that only an administrator sees: groups, applications, and more about a user.
-
-use std::collections::BTreeMap;
+//! The pages that only an administrator sees: applications, and more about a user.
 
 use login::email::format_time;
 use login::help_desk::{FRESH_PIN_WINDOW, UserDetails};
-use login::name_normalisation::strip_invisible;
 use login::settings::RegisteredApp;
-use login::{MINUTE, User};
+use login::{MINUTE, SecretText, User};
 use login_server::verifier::administration::{AppCredentials, AppDetails, UserChangeResponse};
 use login_server::verifier::help_desk::NEEDS_PIN_STATUS;
 use login_server::verifier::operator::UserView;
@@ -15,14 +12,13 @@ use server_support::http::BufferedResponse;
 
 use super::app_form::{AppForm, FormSuggestions};
 use super::privileges::app_privileges;
+use super::review::pin_links;
 use super::{
-    BadgeColour, PageContext, alert, badge, comma_separated, facts, group_link, group_url, hidden,
-    hidden_user_fields, input_with_suggestions, person_fields, table, url_encode, user_link,
-    user_url,
+    BadgeColour, PageContext, alert, badge, comma_separated, current_state_link, facts, group_link,
+    hidden, hidden_user_fields, input_with_suggestions, person_fields, table, url_encode,
+    user_link, user_url,
 };
 use crate::app_fields;
-
-pub(crate) const MEMBERS_PER_PAGE: u32 = 100;
 
 pub(crate) fn app_url(id: &str) -> String {
     format!("/app?id={}", url_encode(id))
@@ -30,13 +26,13 @@ pub(crate) fn app_url(id: &str) -> String {
 
 impl PageContext<'_> {
     /// This page has a link and no button, because a form may lead to this site only.
-    pub(crate) fn pin_required_page(&self) -> BufferedResponse {
+    pub(crate) fn pin_required_page(&self, ticket: &SecretText) -> BufferedResponse {
         let content = html! {
             p {
                 "Nothing has changed yet. This change needs your PIN. You can then review and confirm it. "
                 "You can make further changes for " (FRESH_PIN_WINDOW / MINUTE) " minutes."
             }
-            div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
+            (pin_links(ticket))
         };
         self.page(NEEDS_PIN_STATUS, "Confirm that it is you", content)
     }
@@ -48,7 +44,7 @@ impl PageContext<'_> {
         let row = |group: &String| {
             vec![
                 group_link(group),
-                self.leave_group_form(user, group, "user"),
+                self.leave_group_form(user, group, html! {}),
             ]
         };
         let join = html! {
@@ -95,6 +91,7 @@ impl PageContext<'_> {
             @if let Some(seen) = seen { (hidden("seen", seen)) }
             (person_fields([&values.name, &values.full_name, &values.email]))
             (alert(mistake))
+            @if mistake.is_some() { (current_state_link(&user_url(name))) }
             button.main { "Save" }
         };
 
@@ -113,7 +110,7 @@ impl PageContext<'_> {
     pub(crate) fn remove_user_page(&self, user_view: &UserView) -> BufferedResponse {
         let name = &user_view.user.name;
         let fields = html! {
-            (hidden("name", name))
+            (hidden_user_fields(&user_view.user))
             @if let Some(seen) = user_view.version() { (hidden("seen", seen)) }
             button.main { "Remove permanently" }
         };
@@ -137,68 +134,17 @@ impl PageContext<'_> {
         let content = html! {
             p { (user_link(&user.name)) " is now a member of " (group_link(group)) "." }
             (warning_list(warnings))
-            div.actions { (self.leave_group_form(user, group, "user")) a href=(user_url(&user.name)) { "Keep it" } }
+            div.actions { (self.leave_group_form(user, group, html! {})) a href=(user_url(&user.name)) { "Keep it" } }
         };
         self.page(200, "Check this change", content)
     }
 
-    pub(crate) fn groups(&self, sizes: &BTreeMap<String, u32>) -> BufferedResponse {
-        let row = |(group, size): (&String, &u32)| vec![group_link(group), html! { (size) }];
-        let content = html! {
-            (table("Groups", &["Group", "Members"], sizes.iter().map(row), "Nobody is in a group."))
-            p { "A group exists while it has a member. To create a group, add a user to it on the user's page." }
-        };
-        self.page(200, "Groups", content)
-    }
-
-    /// `members` has one more than [`MEMBERS_PER_PAGE`] if there are more. `names` are users to suggest.
-    pub(crate) fn group(
-        &self,
-        group: &str,
-        skip: u32,
-        members: &[User],
-        opens: Markup,
-        names: &[String],
-    ) -> BufferedResponse {
-        let row = |user: &User| {
-            let who = html! {
-                (user_link(&user.name))
-                small {
-                    (strip_invisible(&user.display_name().unwrap_or_default())) " "
-                    @if user.is_disabled() { (badge(BadgeColour::Notice, "disabled")) }
-                }
-            };
-            vec![who, self.leave_group_form(user, group, "group")]
-        };
-
-        let (shown, more) = members.split_at(members.len().min(MEMBERS_PER_PAGE as usize));
-        let join = html! {
-            (hidden("group", group))
-            (hidden("from", "group"))
-            (input_with_suggestions("name", "User name", names))
-            button.main { "Add to the group" }
-        };
-
-        let content = html! {
-            h2 { "Privileges" }
-            (opens)
-            h2 { "Members" }
-            (self.import_warning())
-            div.actions { (self.form("/join", join)) }
-            (table("Members", &["User", "Action"], shown.iter().map(row), "Nobody is in this group."))
-            @if !more.is_empty() {
-                p { a href={ (group_url(group)) "&skip=" (skip.saturating_add(MEMBERS_PER_PAGE)) } { "More members" } }
-            }
-        };
-        self.page(200, &format!("The group {group}"), content)
-    }
-
-    /// `from` is the kind of page to come back to.
-    fn leave_group_form(&self, user: &User, group: &str, from: &str) -> Markup {
+    /// `way_back` has the fields that lead to another page than the user's afterwards.
+    pub(super) fn leave_group_form(&self, user: &User, group: &str, way_back: Markup) -> Markup {
         let fields = html! {
             (hidden_user_fields(user))
             (hidden("group", group))
-            (hidden("from", from))
+            (way_back)
             button aria-label={ "Remove: " (user.name) " from " (group) } { "Remove" }
         };
         self.form("/leave", fields)

@@ -8,8 +8,10 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use server_support::http::BufferedResponse;
 
+use super::administration::app_url;
 use super::{
-    FieldRequirement, MAX_SUGGESTIONS, PageContext, alert, checkbox, hidden, input, suggestions,
+    FieldRequirement, MAX_SUGGESTIONS, PageContext, alert, checkbox, current_state_link, hidden,
+    input, suggestions,
 };
 use crate::app_fields::{self, AppFormField, AppFormSection, FormFieldKind, RuleColumn, SECTIONS};
 
@@ -102,6 +104,7 @@ impl PageContext<'_> {
         let fields = html! {
             (alert(mistake))
             @if let Some(seen) = &form.seen {
+                @if mistake.is_some() { (current_state_link(&app_url(form.id))) }
                 (hidden("id", form.id))
                 (hidden("seen", seen))
             } @else {

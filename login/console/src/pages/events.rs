@@ -10,7 +10,7 @@ use login::{LoginEvent, UserChanges};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{PageContext, table, user_link};
+use super::{PageContext, describe_device, short_id, table, user_link};
 use crate::app_fields;
 
 const UNDOES: &str = " This undid a change that was made elsewhere.";
@@ -21,7 +21,7 @@ impl PageContext<'_> {
         let row = |event: &LoginEvent| {
             vec![
                 html! { (format_time(event.at)) },
-                html! { (self.describe_event(event)) @for line in details(event) { small { (strip_invisible(&line)) } } },
+                html! { (self.describe_event(event)) @for line in details(event).into_iter().chain(device_line(event)) { small { (strip_invisible(&line)) } } },
                 html! { (origin(event)) },
             ]
         };
@@ -63,13 +63,12 @@ fn origin(event: &LoginEvent) -> String {
             false => address.to_owned(),
         };
     }
-    if !event.is_change_of_an_application() {
+    if !event.is_change_of_an_application() || address.starts_with("console ") {
         return actor(address);
     }
 
-    // Each machine has a file with applications, so these events name the verifier too.
+    // Each machine has a file with applications, so an operator's events name the verifier too.
     match address.rsplit_once(" at ") {
-        Some((by, _)) if by.starts_with("console ") => actor(by),
         Some((by, verifier)) => format!("{}, on {verifier}", actor(by)),
         None => format!("the login service, on {address}"),
     }
@@ -86,6 +85,15 @@ fn actor(address: &str) -> String {
         ("" | "d-ta" | "logout" | "mailer", _) => "the login service".to_owned(),
         _ => address.to_owned(),
     }
+}
+
+fn device_line(event: &LoginEvent) -> Option<String> {
+    let identity = event.device.as_deref()?;
+    let name = match event.device_label.as_deref().zip(event.device_enrolled_at) {
+        Some((label, enrolled_at)) => describe_device(label, identity, enrolled_at),
+        None => short_id(identity).to_owned(),
+    };
+    Some(format!("Device: {name}."))
 }
 
 /// The lines below the event's sentence. A detail of an unknown form is shown as it is.
@@ -225,6 +233,8 @@ mod tests {
             address: address.to_owned(),
             detail: Some(detail.to_owned()),
             sub: None,
+            device_label: None,
+            device_enrolled_at: None,
             changes: UserChanges::default(),
         }
     }
@@ -237,11 +247,8 @@ mod tests {
             ("invited", "uid 0", "an operator (root)"),
             ("invited", "uid 1000", "an operator (Unix user 1000)"),
             ("invited", "console a at b", "a at b, in the console"),
-            (
-                "app-added",
-                "console a at b at one",
-                "a at b, in the console",
-            ),
+            ("app-changed", "console ada", "ada, in the console"),
+            ("app-added", "console a at b", "a at b, in the console"),
             ("app-added", "uid 0 at one", "an operator (root), on one"),
             ("app-added", "one", "the login service, on one"),
             ("user-added", "import", "an import of users"),
@@ -308,6 +315,18 @@ mod tests {
         ] {
             assert_eq!(details(&event(what, "", detail)), [detail]);
         }
+    }
+
+    #[test]
+    fn every_kind_of_event_has_words_of_its_own() {
+        let mut words = Vec::from_iter(
+            LoginEvent::described_kinds()
+                .into_iter()
+                .map(|(_, words)| words),
+        );
+        assert!(words.iter().all(|words| !words.contains('{')), "{words:?}");
+        words.dedup();
+        assert_eq!(words.len(), LoginEvent::KINDS.len());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The overview's list of what works and what does not.
 
 use base::degraded::DegradedLevel;
+use login::email::format_time;
 use login_server::verifier::degraded::ROLLED_BACK;
 use login_server::verifier::{VerifierStatus, status_text};
 use maud::{Markup, html};
@@ -22,11 +23,12 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
     for (name, trouble) in &status.dtas {
         let text = trouble
             .as_deref()
-            .map_or("healthy", |why| without_causes(name, why));
+            .map_or("healthy", |why| without_causes(name, why))
+            .replace("(sealed)", "until its key holders unlock it");
         add(
             &format!("D-TA {name}"),
             BadgeColour::Error.unless(trouble.is_none()),
-            text,
+            &text,
         );
     }
 
@@ -36,7 +38,7 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
         } else {
             BadgeColour::Notice.unless(spare > 0)
         };
-        add("Group", tone, &status_text::describe_spare(spare));
+        add("Spare D-TAs", tone, &status_text::describe_spare(spare));
     }
     if status.lacks_lists == Some(true) {
         add("Revocations", BadgeColour::Notice, status_text::FEW_LISTS);
@@ -47,7 +49,7 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
         } else {
             BadgeColour::Notice.unless(status.permit_outage.is_none())
         };
-        add("Permits", tone, &permits);
+        add("Daily sign-in permits", tone, &permits);
     }
 
     let last_import = status.counts.last_import.as_ref();
@@ -88,7 +90,35 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
         add("Degraded", colour, first_link(&report.message));
     }
 
-    html! { ul { @for row in rows { (row) } } }
+    html! {
+        @if let Some(effect) = effect_of_outage(status) {
+            p.warn { (effect) " Tell the login service's operator." }
+        }
+        ul { @for row in rows { (row) } }
+        small {
+            "The D-TAs are the key servers. They give each new device its key, and each device a permit for every day on which "
+            "it may sign in. The login service fetches those permits some days ahead."
+        }
+    }
+}
+
+/// What people notice of an outage. `None` if there is none.
+fn effect_of_outage(status: &VerifierStatus) -> Option<String> {
+    let is_any_down = status.dtas.values().any(Option::is_some);
+    let can_enrol = status.spare.map_or(!is_any_down, |spare| spare >= 0);
+
+    let sign_ins = match status.permit_outage.and(status.counts.covered_until) {
+        _ if !status.health.issuing => return Some("Nobody can sign in right now.".to_owned()),
+        _ if status.is_out_of_permits() => "Some people can no longer sign in.".to_owned(),
+        Some(until) => format!("People can still sign in until {}.", format_time(until)),
+        None if is_any_down => "People can still sign in.".to_owned(),
+        None => return None,
+    };
+    let enrolments = match can_enrol {
+        true => "Setting up a device still works.",
+        false => "Nobody can set up a device or change a PIN.",
+    };
+    Some(format!("{sign_ins} {enrolments}"))
 }
 
 /// The first link of a chain of errors about this D-TA. `dta status` shows an operator the whole chain.
@@ -116,6 +146,44 @@ mod tests {
             shown.contains("it has failed") && !shown.contains("/a/path"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn an_outage_of_a_d_ta_comes_with_its_effect_and_whom_to_tell() {
+        let locked = "D-TA east is locked (sealed): nothing is issued until its holders unlock it";
+        let shown = |more: serde_json::Value| {
+            let mut status = serde_json::json!({
+                "issuing": true, "users": 1, "devices": 1, "locked": 0, "owed": 0, "covered_until": 86_400,
+                "dtas": { "east": locked },
+            });
+            for (key, value) in more.as_object().expect("an object") {
+                status[key] = value.clone();
+            }
+            list(&serde_json::from_value(status).expect("a status")).into_string()
+        };
+
+        for (more, effect) in [
+            (
+                serde_json::json!({ "spare": 0 }),
+                "People can still sign in. Setting up a device still works.",
+            ),
+            (
+                serde_json::json!({ "permit_outage": { "shut_out": 0 } }),
+                "still sign in until 1970-01-02 00:00 UTC. Nobody can set up a device or change a PIN.",
+            ),
+            (
+                serde_json::json!({ "permit_outage": { "shut_out": 2 } }),
+                "Some people can no longer sign in.",
+            ),
+        ] {
+            let page = shown(more);
+            assert!(
+                page.contains(effect) && page.contains("Tell the login"),
+                "{page}"
+            );
+            assert!(!page.contains("sealed"), "{page}");
+        }
+        assert!(!shown(serde_json::json!({ "dtas": { "east": null } })).contains("Tell the login"));
     }
 
     #[test]

@@ -18,11 +18,17 @@ use server_support::http::BufferedResponse;
 
 use super::privileges::app_privileges;
 use super::users::REMINDER_EXPLANATION;
-use super::{BadgeColour, PageContext, address_with_source, badge, facts, hidden};
+use super::{
+    BadgeColour, PageContext, address_with_source, badge, device_name, facts, hidden,
+    session_device, session_place, short_id, url_encode,
+};
 use crate::app_fields::{self, AppFormField, FormFieldKind};
 
 /// The page's address. Its form leads there too.
 pub(crate) const REVIEW_PATH: &str = "/confirmed";
+/// Sends a member to type the PIN for an action. They come back to its review page.
+pub(crate) const CONFIRM_PATH: &str = "/confirm";
+pub(crate) const CANCEL_PATH: &str = "/cancel";
 
 pub(crate) struct ActionReview {
     sentence: String,
@@ -53,13 +59,32 @@ impl PageContext<'_> {
             p { strong { (strip_invisible(&review.sentence)) } }
             (review.details)
             p { "Nothing has changed yet. If you did not ask for this, somebody else has used your browser: cancel, and sign out." }
-            div.actions { (self.form(REVIEW_PATH, fields)) a href="/" { "Cancel" } }
+            div.actions { (self.form(REVIEW_PATH, fields)) a href=(with_ticket(CANCEL_PATH, &ticket.0)) { "Cancel" } }
         };
         self.page(200, "Do you want this change?", content)
     }
+
+    pub(crate) fn nothing_waits_page(&self) -> BufferedResponse {
+        let text = "no change is waiting for your confirmation. If your change was not applied, submit the form again";
+        self.error_page(409, text)
+    }
 }
 
-pub(crate) fn for_add_user(user: &UserDetails, by_mail: bool) -> ActionReview {
+/// One of this file's paths, for the pending action that has this ticket.
+pub(crate) fn with_ticket(path: &str, ticket: &str) -> String {
+    format!("{path}?ticket={}", url_encode(ticket))
+}
+
+pub(super) fn pin_links(ticket: &SecretText) -> Markup {
+    html! {
+        div.actions {
+            a href=(with_ticket(CONFIRM_PATH, &ticket.0)) { "Type my PIN" }
+            a href=(with_ticket(CANCEL_PATH, &ticket.0)) { "Cancel" }
+        }
+    }
+}
+
+pub(crate) fn for_add_user(user: &UserDetails, groups: &[String], by_mail: bool) -> ActionReview {
     let how = if by_mail {
         "by email"
     } else {
@@ -68,6 +93,10 @@ pub(crate) fn for_add_user(user: &UserDetails, by_mail: bool) -> ActionReview {
     let details = facts([
         ("Full name", html! { (strip_invisible(&user.full_name)) }),
         ("Email address", html! { (strip_invisible(&user.email)) }),
+        (
+            "Groups",
+            html! { @for group in groups { div { (strip_invisible(group)) } } },
+        ),
     ]);
     ActionReview::new(
         format!("Add the user {}, and invite them {how}.", user.name),
@@ -89,9 +118,27 @@ pub(crate) fn for_help_desk_change(user_view: &UserView, change: &HelpDeskChange
         HelpDeskChange::ConfirmAddress(address) => {
             format!("Confirm that {address} belongs to {name}, so that invitations can go there.")
         }
-        HelpDeskChange::EndSession(id) => format!("End the session {id} of {name}."),
+        HelpDeskChange::EndSession(id) => {
+            match user_view
+                .sessions
+                .iter()
+                .flatten()
+                .find(|one| one.id == *id)
+            {
+                Some(session) => format!(
+                    "End this session of {name}: {}, from the device {}.",
+                    session_place(session),
+                    session_device(session, user_view)
+                ),
+                None => format!("End the session {} of {name}.", short_id(id)),
+            }
+        }
         HelpDeskChange::EndAllSessions => format!("End all sessions of {name}."),
-        HelpDeskChange::Revoke { device, .. } => format!("Revoke the device {device} of {name}."),
+        HelpDeskChange::Revoke { device, .. } => {
+            let known = (user_view.devices.iter()).find(|one| one.identity.to_string() == *device);
+            let device = known.map_or_else(|| device.clone(), device_name);
+            format!("Revoke the device {device} of {name}.")
+        }
     };
 
     ActionReview::new(sentence, user_summary(user_view))

@@ -97,12 +97,27 @@ impl PageContext<'_> {
     }
 
     pub(crate) fn reminders_page(&self, reminded: &ReminderOutcome) -> BufferedResponse {
+        let skipped = reminded.skipped;
+        let reasons = [
+            ("Their invitation is still valid", skipped.still_invited),
+            ("They have no email address", skipped.no_address),
+            ("Their email address is not confirmed", reminded.unconfirmed),
+            (
+                "An operator has withdrawn their invitation",
+                skipped.withdrawn,
+            ),
+            (
+                "They have had a device, so invite each on their own page",
+                skipped.had_a_device,
+            ),
+        ];
+        let rows = reasons.into_iter().filter(|(_, count)| *count > 0);
+        let rows = rows.map(|(reason, count)| vec![html! { (reason) }, html! { (count) }]);
+
         let content = html! {
             p { "Reminders queued: " (reminded.mailed) "." }
-            p { (REMINDER_EXPLANATION) }
-            @if reminded.unconfirmed > 0 {
-                p { "Users who were skipped because their email address is unconfirmed: " (reminded.unconfirmed) "." }
-            }
+            h2 { "Skipped" }
+            (table("Skipped users", &["Reason", "Users"], rows, "Nobody was skipped."))
             @if reminded.left > 0 {
                 p { "Users who are still to be reminded: " (reminded.left) "." }
                 div.actions { (self.form("/remind", html! { button.main { "Continue" } })) }

@@ -6,6 +6,7 @@ use base::ExitKind;
 use login::administration::{AdminAppRequest, AdminUserRequest, ReminderOutcome};
 use login::applications::FormParams;
 use login::help_desk::UserDetails;
+use login::name_normalisation::contains_group;
 use login::settings::RegisteredApp;
 use login_server::verifier::administration::{
     AppCredentials, AppDetails, ConsoleAdminRequest, UserChangeResponse,
@@ -15,11 +16,12 @@ use serde::de::DeserializeOwned;
 use server_support::http::{BufferedResponse, see_other};
 
 use super::{ConsoleRequest, NOT_FOUND_MESSAGE, PageResult};
-use crate::pages::administration::{MEMBERS_PER_PAGE, app_url};
+use crate::pages::administration::app_url;
 use crate::pages::app_form::{AppForm, FormSuggestions};
+use crate::pages::groups::{MEMBERS_PER_PAGE, MemberList, MemberListPosition};
 use crate::pages::privileges;
 use crate::pages::review::{self, ActionReview};
-use crate::pages::{group_url, user_url};
+use crate::pages::user_url;
 use crate::verifier_client::ConsoleActionError;
 
 impl ConsoleRequest<'_> {
@@ -30,10 +32,11 @@ impl ConsoleRequest<'_> {
             "/groups" => context.groups(&self.send_admin(ConsoleAdminRequest::Groups).await?),
             "/group" => {
                 let group = field("name").trim();
-                let skip = field("skip").parse().unwrap_or(0);
+                let position = MemberListPosition::parse(query);
                 let members = ConsoleAdminRequest::Members {
                     group: group.to_owned(),
-                    skip,
+                    text: position.text.to_owned(),
+                    skip: position.skip,
                     most: MEMBERS_PER_PAGE + 1,
                 };
                 let members: Vec<_> = self.send_admin(members).await?;
@@ -43,7 +46,15 @@ impl ConsoleRequest<'_> {
                     self.desk,
                     self.admin_group,
                 );
-                context.group(group, skip, &members, opens, &self.user_names().await)
+                let mut sizes: BTreeMap<String, u32> =
+                    self.send_admin(ConsoleAdminRequest::Groups).await?;
+                sizes.retain(|name, _| contains_group(std::slice::from_ref(name), group));
+                let list = MemberList {
+                    position,
+                    members: &members,
+                    total: sizes.values().sum(),
+                };
+                context.group(group, &list, opens, &self.user_names().await)
             }
             "/apps" => context.apps(&self.apps().await?),
             "/app" | "/app/secret" | "/app/remove" => {
@@ -139,7 +150,7 @@ impl ConsoleRequest<'_> {
                 (AdminUserRequest::Join(group) | AdminUserRequest::Leave(group), Ok(_))
                     if form.get("from") == Some("group") =>
                 {
-                    see_other(&group_url(group))
+                    see_other(&MemberListPosition::parse(form).url(group))
                 }
                 (_, Ok(changed)) => see_other(&user_url(&changed.user.name)),
             },

@@ -108,14 +108,14 @@ impl ConsoleFixture {
     }
 
     /// Hands `session` a form with `token`. Only hyper can make a body, so a mock sends the form as its answer.
-    async fn send_form(&self, session: &ConsoleSession, token: &str) -> Result<FormParams> {
+    async fn send_form(&self, session: &ConsoleSession, token: &str) -> Result<SubmittedForm> {
         lock(&self.verifier).1 = format!("token={token}");
         let stream = UnixStream::connect(&self.console.verifier.socket)
             .await
             .unwrap();
         let read =
             server_support::http::exchange_with(stream, Request::default(), |reply| async move {
-                Ok(session.read_form(reply.into_body()).await)
+                Ok(session.read_form("/", reply.into_body()).await)
             });
         read.await.unwrap()
     }
@@ -249,31 +249,33 @@ async fn a_form_counts_only_for_the_member_and_the_browser_that_it_was_shown_to(
 }
 
 #[tokio::test]
-async fn a_waiting_command_needs_its_own_ticket_once_and_a_login_that_was_for_its_review() {
+async fn each_waiting_command_needs_its_own_ticket_and_the_member_who_sent_it() {
     let fixture = ConsoleFixture::new();
     let (cookie, session) = fixture.enter("hedy", "/", "").await;
-    let keep = || {
-        session.set_pending(ConsoleAction::Remind, FormParams::default());
-        let waiting = lock(&session.pending).clone().unwrap();
-        FormParams::parse(format!("ticket={}", waiting.ticket.0).as_bytes())
+    let hold = |form: &str| {
+        let sent = SubmittedForm::parse("/remind", form.as_bytes());
+        let wanted = session.forms.action_of("/remind", &sent).unwrap();
+        session.forms.hold(wanted).0.clone()
     };
+    let [first, again, second] = ["once=1", "once=1", "once=2"].map(hold);
+    assert!(first == again && first != second);
 
-    let replaced = keep();
-    keep();
-    assert!(session.take_action(REVIEW_PATH, &replaced).is_none());
-
-    for (sub, return_path, is_kept) in [
-        ("hedy", REVIEW_PATH, true),
-        ("hedy", "/", false),
-        ("ada", REVIEW_PATH, false),
+    let is_waiting = |session: &ConsoleSession, ticket: &str| {
+        let click = SubmittedForm::parse(REVIEW_PATH, format!("ticket={ticket}").as_bytes());
+        session.forms.action_of(REVIEW_PATH, &click).is_some()
+    };
+    for (sub, cookie, is_kept) in [
+        ("hedy", &*cookie, true),
+        ("hedy", "", false),
+        ("ada", &*cookie, false),
     ] {
-        let ticket = keep();
-        let (_, next) = fixture.enter(sub, return_path, &cookie).await;
-        assert_eq!(
-            next.take_action(REVIEW_PATH, &ticket).is_some(),
-            is_kept,
-            "{sub} {return_path}"
-        );
-        assert!(next.take_action(REVIEW_PATH, &ticket).is_none());
+        let (_, next) = fixture.enter(sub, "/", cookie).await;
+        assert_eq!(is_waiting(&next, &first), is_kept, "{sub} {cookie}");
     }
+
+    session.forms.cancel(&first);
+    assert_eq!(
+        [&*first, &*second, "", "other"].map(|ticket| is_waiting(&session, ticket)),
+        [false, true, false, false]
+    );
 }

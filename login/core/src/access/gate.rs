@@ -895,7 +895,7 @@ impl<'s> LoginContext<'s> {
             return Ok(Vec::new());
         };
 
-        let mut members = self.store.users_in_group(group, 0, u32::MAX)?;
+        let mut members = self.store.users_in_group(group, "", 0, u32::MAX)?;
         members.retain(|user| self.may_administer(user));
 
         let mut devices = self

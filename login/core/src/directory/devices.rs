@@ -62,7 +62,7 @@ impl LoginContext<'_> {
         )
     }
 
-    /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
+    /// Up to `limit` users who pass the filter and have each word of `text` in a name or their address, sorted by name.
     pub fn search_users(
         &self,
         text: &str,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::roster::is_distinguished;
 use crate::ids::UserId;
 use crate::name_normalisation::{
     MAX_TEXT_LEN, contains_group, fold_name, normalise_group, shorten, strip_invisible,
@@ -27,9 +28,16 @@ impl LoginContext<'_> {
         Ok(sizes)
     }
 
-    /// Up to `limit` members after the first `skip`, sorted by name.
-    pub fn group_members(&self, group: &str, skip: u32, limit: u32) -> Result<Vec<User>> {
-        self.store.users_in_group(group, skip, limit)
+    /// Up to `limit` of the members who match the search for `text`, after the first `skip`, sorted by name.
+    pub fn group_members(
+        &self,
+        group: &str,
+        text: &str,
+        skip: u32,
+        limit: u32,
+    ) -> Result<Vec<User>> {
+        self.store
+            .users_in_group(group, strip_invisible(text).trim(), skip, limit)
     }
 
     /// Updates the user, who keeps their name, and then adds and removes single groups. The other groups stay.
@@ -72,11 +80,37 @@ impl LoginContext<'_> {
         })
     }
 
-    /// A warning for each of these groups that no user has. It names the groups that may have been meant.
+    /// Refuses a new group whose name reads as a list. A group that exists may have any name.
+    pub(crate) fn ensure_no_joined_groups<'g>(
+        &self,
+        groups: impl IntoIterator<Item = &'g String>,
+    ) -> Result<()> {
+        for group in groups {
+            if reads_as_a_list(group) && self.is_new_group(group)? {
+                return Err(Error::Mistake(format!(
+                    "{:?} looks like several groups, and no group has that name; enter each group by itself",
+                    shorten(group)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no user has this group, and the settings do not name it.
+    fn is_new_group(&self, group: &str) -> Result<bool> {
+        let mut named = self.settings.named_groups();
+        Ok(
+            !named.any(|named| normalise_group(named.group) == normalise_group(group))
+                && self.store.users_in_group(group, "", 0, 1)?.is_empty(),
+        )
+    }
+
+    /// A warning for each of these groups that its first member is about to create, to be shown afterwards. It names
+    /// the groups that may have been meant.
     pub fn group_warnings(&self, groups: &[String]) -> Result<Vec<String>> {
         let mut empty = Vec::new();
         for group in groups {
-            if self.store.users_in_group(group, 0, 1)?.is_empty() {
+            if self.is_new_group(group)? {
                 empty.push(group);
             }
         }
@@ -93,7 +127,12 @@ impl LoginContext<'_> {
         known.sort();
         known.dedup();
 
-        let warning = |group: &String| empty_group_warning(group, did_you_mean(group, &known));
+        let warning = |group: &String| {
+            let as_a_list =
+                reads_as_a_list(group).then(|| "it is one group, and not a list".to_owned());
+            let new = format!("{:?} is a new group", whole_name(group));
+            with_advice(new, did_you_mean(group, &known).or(as_a_list))
+        };
         Ok(empty.into_iter().map(warning).collect())
     }
 
@@ -159,10 +198,24 @@ impl LoginContext<'_> {
 }
 
 fn empty_group_warning(group: &str, advice: Option<String>) -> String {
-    let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
-    // A typo may be anywhere in a distinguished name, so the warning has all of it.
-    let group = String::from_iter(strip_invisible(group).chars().take(MAX_TEXT_LEN));
-    format!("no user is in the group {group:?} yet{advice}")
+    with_advice(
+        format!("no user is in the group {:?} yet", whole_name(group)),
+        advice,
+    )
+}
+
+fn with_advice(warning: String, advice: Option<String>) -> String {
+    warning + &String::from_iter(advice.map(|advice| format!("; {advice}")))
+}
+
+/// A typo may be anywhere in a distinguished name, so a warning has all of it.
+fn whole_name(group: &str) -> String {
+    String::from_iter(strip_invisible(group).chars().take(MAX_TEXT_LEN))
+}
+
+/// The commas of a distinguished name belong to it.
+fn reads_as_a_list(group: &str) -> bool {
+    group.contains([',', ';']) && !is_distinguished(group)
 }
 
 fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {

@@ -12,14 +12,15 @@ use crate::access::Inviter;
 use crate::app_registry::{AppChange, AppRegistryCommand, KnownApps};
 use crate::cluster_members::digest;
 use crate::ids::UserId;
-use crate::records::{User, UserUpdate};
+use crate::name_normalisation::shorten;
+use crate::records::{SkippedReminders, User, UserUpdate};
 use crate::settings::RegisteredApp;
 use crate::{Error, LoginContext, LoginEvent, Result, SecretText};
 
 /// Only the verifier sets these keys of an application.
 const READ_ONLY_KEYS: [&str; 3] = ["id", "public", "secret_sha256"];
 const STALE_FORM_MESSAGE: &str =
-    "somebody has changed it since this form was opened; reload the form";
+    "somebody has changed it since this form was opened, so nothing was done";
 /// The limit for one request. Each reminder is a commit, and the console waits for them all.
 const MAX_REMINDERS: u32 = 1_000;
 
@@ -68,6 +69,8 @@ pub struct ReminderOutcome {
     pub unconfirmed: u32,
     /// The users who are left for a further request.
     pub left: u32,
+    #[serde(default)]
+    pub skipped: SkippedReminders,
 }
 
 impl RegisteredApp {
@@ -165,6 +168,7 @@ impl LoginContext<'_> {
                     }
                     AdminUserRequest::Join(group) => {
                         let groups = std::slice::from_ref(group);
+                        self.ensure_no_joined_groups(groups)?;
 
                         // A member of the help desk who controls this user's device or address would gain the protected
                         // group. A console that sends no `seen` has not warned of that.
@@ -203,7 +207,10 @@ impl LoginContext<'_> {
             return Err(Error::Mistake(why.to_owned()));
         }
 
-        let mut outcome = ReminderOutcome::default();
+        let mut outcome = ReminderOutcome {
+            skipped: self.store.count_unremindable(self.now)?,
+            ..ReminderOutcome::default()
+        };
         for user in self.store.newcomers_to_remind(self.now)? {
             if outcome.mailed == MAX_REMINDERS {
                 outcome.left += 1;
@@ -343,6 +350,9 @@ impl LoginContext<'_> {
             (AdminAppRequest::Remove, Some(_)) => None,
         };
 
+        if let Some(new) = &new {
+            self.ensure_no_joined_values(old.as_ref(), new)?;
+        }
         RegisteredApp::check_all(new.as_slice()).map_err(Error::Mistake)?;
         let algorithms = self.settings.id_tokens.algorithms();
         if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
@@ -362,6 +372,34 @@ impl LoginContext<'_> {
                 in_file: false,
             },
         })
+    }
+
+    /// Refuses a line of the form that has several groups or addresses. What the application has already stays.
+    fn ensure_no_joined_values(
+        &self,
+        old: Option<&RegisteredApp>,
+        new: &RegisteredApp,
+    ) -> Result<()> {
+        let is_new = |group: &&String| {
+            old.is_none_or(|old| old.named_groups().all(|(_, own)| own != *group))
+        };
+        self.ensure_no_joined_groups(new.named_groups().map(|(_, group)| group).filter(is_new))?;
+
+        let addresses =
+            |app: &RegisteredApp| [&app.redirect[..], &app.logout_redirect, &app.may_call].concat();
+        let known = old.map(addresses).unwrap_or_default();
+        let is_joined = |text: &&String| {
+            let mut rest = text.split([',', ';', ' ']).skip(1);
+            rest.any(|part| part.contains(":/") && url::Url::parse(part).is_ok())
+                && !known.contains(text)
+        };
+        match addresses(new).iter().find(is_joined) {
+            None => Ok(()),
+            Some(joined) => Err(Error::Mistake(format!(
+                "{:?} looks like several addresses; put each on a line of its own",
+                shorten(joined)
+            ))),
+        }
     }
 
     /// The last `limit` events that say why this application's calls have failed, oldest first.

@@ -9,6 +9,7 @@ use crate::ids::UserId;
 use crate::invitations::Invitation;
 use crate::name_normalisation::look_alike_test;
 use crate::records::{User, UserUpdate};
+use crate::roster::distinct_groups;
 use crate::settings::HelpDesk;
 use crate::{
     DeviceEndReason, Error, HOUR, LoginContext, LoginRefusal, MINUTE, Result, Seconds, SecretText,
@@ -25,7 +26,7 @@ pub struct MemberCredentials<'a> {
     pub token: &'a SecretText,
 }
 
-/// A user as the help desk adds one: without groups.
+/// What the console's forms say about a user, apart from the groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserDetails {
@@ -90,15 +91,19 @@ impl LoginContext<'_> {
         self.with_member(credentials, None, |member| Ok(member.user().clone()))
     }
 
-    /// Adds a user and invites them. With another's name or address, the new user would be that person wherever an
-    /// application goes by one of those.
+    /// Adds a user and invites them. Only an administrator may give `groups`. With another's name or address, the new
+    /// user would be that person wherever an application goes by one of those.
     pub fn add_user_as_member(
         &self,
         credentials: MemberCredentials<'_>,
         new: &UserDetails,
+        groups: &[String],
         by_mail: bool,
     ) -> Result<Invitation> {
-        let person = new.to_user_update();
+        let person = UserUpdate {
+            groups: Some(distinct_groups(groups)),
+            ..new.to_user_update()
+        };
         person.check().map_err(Error::Mistake)?;
 
         // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
@@ -108,6 +113,10 @@ impl LoginContext<'_> {
         self.atomically(|| {
             self.lock_user_name(&person.name)?;
             self.with_member(credentials, None, |member| {
+                if !groups.is_empty() {
+                    member.ensure_admin()?;
+                    self.ensure_no_joined_groups(groups)?;
+                }
                 member.ensure_may_grant()?;
                 let user = self.add_user(&person)?;
                 self.attribute_address(member, &user)?;

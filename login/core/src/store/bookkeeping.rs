@@ -186,7 +186,8 @@ impl LoginStore<'_> {
     fn last_events(&self, condition: &str, values: SqlParams<'_>) -> Result<Vec<LoginEvent>> {
         let sql = format!(
             "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail,
-             event.user FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
+             event.user, (SELECT label FROM device WHERE identity = event.device),
+             (SELECT enrolled_at FROM device WHERE identity = event.device) FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
         );
         let mut events = self.query_rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.
@@ -204,6 +205,8 @@ impl LoginStore<'_> {
                 address: text(5)?.unwrap_or_default(),
                 detail: stored.detail.as_deref().map(strip_invisible),
                 sub: text(7)?.filter(|sub| !sub.is_empty()),
+                device_label: text(8)?,
+                device_enrolled_at: column(row, 9)?,
                 changes: stored.changes.without_invisible(),
             })
         })?;

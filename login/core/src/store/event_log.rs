@@ -50,6 +50,8 @@ impl LoginStore<'_> {
                 address: strip_invisible(address),
                 detail: event.detail.map(strip_invisible),
                 sub: event.user.map(|user| user.to_string()),
+                device_label: None,
+                device_enrolled_at: None,
                 changes: changes.without_invisible(),
             },
         });

@@ -3,11 +3,14 @@
 use base::Hex;
 use unicode_normalization::UnicodeNormalization;
 
-use super::columns::{ToColumn, column};
+use super::columns::{ToColumn, column, to_columns};
 use super::{KEYS_PER_STATEMENT, LoginStore, SqlParams, in_clause};
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::name_normalisation::{fold_name, normalise_email};
-use crate::records::{DeviceRecord, DeviceState, User, UserFilter, UserStatusFilter};
+use crate::name_normalisation::normalise_email;
+use crate::records::{
+    DeviceRecord, DeviceState, SkippedReminders, User, UserFilter, UserStatusFilter,
+};
+use crate::user_search::UserSearch;
 use crate::{Error, LoginRefusal, Result, Seconds};
 
 /// The devices that may log in, leaving their PIN attempts aside.
@@ -94,7 +97,7 @@ impl LoginStore<'_> {
             })
     }
 
-    /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
+    /// Up to `limit` users who pass the filter and match the [`UserSearch`] for this text, sorted by name.
     pub(crate) fn search_users(
         &self,
         text: &str,
@@ -113,43 +116,69 @@ impl LoginStore<'_> {
             Some(UserStatusFilter::Disabled) => "disabled_at IS NOT NULL".to_owned(),
         };
 
-        let escaped = text
-            .replace('!', "!!")
-            .replace('%', "!%")
-            .replace('_', "!_");
-        let texts = "lower(coalesce(email, '') || ' ' || coalesce(full_name, '') || ' ' || coalesce(given_name, '') || ' ' || coalesce(family_name, ''))";
-        let filter = format!(
-            "WHERE (folded LIKE ?1 ESCAPE '!' OR {texts} LIKE lower(?2) ESCAPE '!' OR {texts} LIKE lower(?3) ESCAPE '!')
-             AND {only} ORDER BY folded LIMIT ?4 OFFSET ?5"
-        );
-
-        // The databases know the case of ASCII only. So other letters are tried as in a name, too.
-        let capitalised = |word: &str| {
-            let (first, rest) = word.split_at(word.ceil_char_boundary(1));
-            first.to_uppercase() + &rest.to_lowercase()
-        };
-        let as_a_name = String::from_iter(escaped.split_inclusive([' ', '-']).map(capitalised));
-        let [folded, typed, as_a_name] =
-            [fold_name(&escaped), escaped, as_a_name].map(|text| format!("%{text}%"));
-
-        self.select(
-            &filter,
-            &[&folded, &typed, &as_a_name, &limit, &wanted.skip],
-        )
+        self.page_of_users(&only, &[], text, wanted.skip, limit)
     }
 
-    /// The members of a group, sorted by name. Unlike `LIKE`, `replace` heeds the case on both databases. Accents may
-    /// be stored in either form.
-    pub(crate) fn users_in_group(&self, group: &str, skip: u32, limit: u32) -> Result<Vec<User>> {
+    /// The members of a group who match the search for `text`, sorted by name. Unlike `LIKE`, `replace` heeds the case
+    /// on both databases. Accents may be stored in either form.
+    pub(crate) fn users_in_group(
+        &self,
+        group: &str,
+        text: &str,
+        skip: u32,
+        limit: u32,
+    ) -> Result<Vec<User>> {
         let quoted = serde_json::json!(group).to_string();
         let [together, apart] = [
             String::from_iter(quoted.nfc()),
             String::from_iter(quoted.nfd()),
         ];
 
-        let filter = "WHERE replace(replace(groups, ?1, ''), ?2, '') != groups ORDER BY folded LIMIT ?3 OFFSET ?4";
-        let mut found: Vec<User> = self.select(filter, &[&together, &apart, &limit, &skip])?;
+        let is_member = "replace(replace(groups, ?1, ''), ?2, '') != groups";
+        let mut found = self.page_of_users(is_member, &[&together, &apart], text, skip, limit)?;
         found.retain(|user| user.is_in(group));
+        Ok(found)
+    }
+
+    /// Neither database compares letters as a [`UserSearch`] does, so a search reads the names of all who meet the
+    /// `condition`. It keeps only one page of them.
+    fn page_of_users(
+        &self,
+        condition: &str,
+        values: SqlParams<'_>,
+        text: &str,
+        skip: u32,
+        limit: u32,
+    ) -> Result<Vec<User>> {
+        let search = UserSearch::new(text);
+        if search.matches_everybody() {
+            let next = values.len() + 1;
+            let filter = format!(
+                "WHERE {condition} ORDER BY folded LIMIT ?{next} OFFSET ?{}",
+                next + 1
+            );
+            let page: SqlParams<'_> = &[&limit, &skip];
+            return self.select(&filter, &[values, page].concat());
+        }
+
+        let sql = format!(
+            "SELECT id, name || ' ' || coalesce(email, '') || ' ' || coalesce(full_name, '') || ' ' || coalesce(given_name, '')
+             || ' ' || coalesce(family_name, '') FROM user WHERE {condition} ORDER BY folded"
+        );
+        let mut ids = Vec::<UserId>::new();
+        let mut to_skip = skip;
+        self.sql.for_each_row(&sql, &to_columns(values), |row| {
+            if ids.len() < limit as usize && search.matches(&column::<String>(&row, 1)?) {
+                match to_skip {
+                    0 => ids.push(column(&row, 0)?),
+                    _ => to_skip -= 1,
+                }
+            }
+            Ok::<_, Error>(())
+        })?;
+
+        let mut found = self.users_among(&ids)?;
+        found.sort_by_cached_key(|user| ids.iter().position(|id| *id == user.id));
         Ok(found)
     }
 
@@ -175,6 +204,32 @@ impl LoginStore<'_> {
              AND (SELECT count(*) FROM site WHERE site.name = 'invited:' || id AND content = ?2) = 0 ORDER BY folded"
         );
         self.query_column(&sql, &[&now, &super::user_flags::WITHDRAWN])
+    }
+
+    /// Why a reminder leaves out enabled users who have no device that works. Each counts once, for the first reason.
+    pub(crate) fn count_unremindable(&self, now: Seconds) -> Result<SkippedReminders> {
+        let devices =
+            "SELECT count(*) FROM device WHERE device.user = id AND last_login IS NOT NULL";
+        let counts = Vec::from_iter(
+            (1..=4).map(|reason| format!("count(*) FILTER (WHERE reason = {reason})")),
+        );
+        let sql = format!(
+            "SELECT {} FROM (SELECT CASE WHEN ({devices}) > 0 THEN 1
+                 WHEN (SELECT count(*) FROM invitation WHERE invitation.user = id AND expires > ?1) > 0 THEN 2
+                 WHEN email IS NULL THEN 3
+                 WHEN (SELECT count(*) FROM site WHERE site.name = 'invited:' || id AND content = ?2) > 0 THEN 4 END AS reason
+             FROM user WHERE disabled_at IS NULL AND ({devices} AND listed_by = '[]' AND state = 'active') = 0) AS waiting",
+            counts.join(", ")
+        );
+        let mut rows = self.query_rows(&sql, &[&now, &super::user_flags::WITHDRAWN], |row| {
+            Ok(SkippedReminders {
+                had_a_device: column(row, 0)?,
+                still_invited: column(row, 1)?,
+                no_address: column(row, 2)?,
+                withdrawn: column(row, 3)?,
+            })
+        })?;
+        Ok(rows.pop().unwrap_or_default())
     }
 
     /// Those of a few users who still are newcomers.

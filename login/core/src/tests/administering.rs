@@ -153,7 +153,7 @@ fn whatever_can_give_somebody_more_needs_a_fresh_pin() {
         );
     }
     assert_refusal(
-        login.add_user_as_member(credentials, &new_user_details("new", ""), false),
+        login.add_user_as_member(credentials, &new_user_details("new", ""), &[], false),
         LoginRefusal::StaleRequest,
     );
     for one in [AdminAppRequest::NewSecret, AdminAppRequest::Remove] {
@@ -339,6 +339,7 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
     let login = fixture.login();
     let warnings = |group: &str| login.group_warnings(&[group.to_owned()]).unwrap().concat();
     assert_eq!(warnings("staff"), "");
+    assert_eq!(warnings("root"), "", "the settings name it");
     for slip in ["Staff", "/staff", "CORP\\staff", "stafff", "satff"] {
         assert!(
             warnings(slip).ends_with("did you mean \"staff\"?"),
@@ -346,7 +347,7 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
         );
     }
     for other in ["team2", "sales", "%"] {
-        assert!(warnings(other).ends_with(" yet"), "{other}");
+        assert_eq!(warnings(other), format!("{other:?} is a new group"));
     }
     let regroup = |join: &str, leave: &str| {
         login.update_user_and_groups(
@@ -363,13 +364,13 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
         ["staff", "a\"sales"]
     );
     assert_eq!(login.groups().unwrap()["staff"], 1);
-    assert_eq!(login.group_members("staff", 0, 9).unwrap()[0].id, kim);
-    assert!(login.group_members("staff", 1, 9).unwrap().is_empty());
+    assert_eq!(login.group_members("staff", "", 0, 9).unwrap()[0].id, kim);
+    assert!(login.group_members("staff", "", 1, 9).unwrap().is_empty());
 
     // An accent that stands apart makes no other group.
     regroup("Bu\u{308}ro", "staff").unwrap();
     assert_eq!(regroup("Büro", "none").unwrap().groups.len(), 2);
-    assert_eq!(login.group_members("Büro", 0, 9).unwrap().len(), 1);
+    assert_eq!(login.group_members("Büro", "", 0, 9).unwrap().len(), 1);
     assert_eq!(regroup("ops", "Büro").unwrap().groups, ["a\"sales", "ops"]);
 }
 
@@ -447,4 +448,30 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
     assert_eq!(changes.disabled, ["abe", "leaver"]);
     assert!(changes.skipped[1].starts_with("ada is left unchanged"));
     assert!(changes.skipped[0].contains("such as ada"));
+}
+
+#[test]
+fn only_an_administrator_adds_a_user_to_groups_and_never_to_a_list_of_them() {
+    let fixture = full_instance();
+    let [(_, desk), (_, root)] = [("hedy", "desk"), ("ada", "root")]
+        .map(|(name, group)| new_console_user(&fixture, name, &[group]));
+    let kim = fixture.user("kim").id;
+    fixture.set_groups(kim, &["sales, north"]);
+    let login = fixture.login();
+    let add = |token, groups: &[&str]| {
+        let groups = Vec::from_iter(groups.iter().copied().map(str::to_owned));
+        let new = new_user_details("new", "");
+        login.add_user_as_member(fixture.member_credentials(token), &new, &groups, false)
+    };
+
+    assert_error_contains(add(&desk, &["root"]), "only an administrator");
+    assert_error_contains(add(&root, &["sales, staff"]), "looks like several groups");
+    let join = AdminUserRequest::Join("sales;staff".to_owned());
+    assert_error_contains(
+        login.administer_user(fixture.member_credentials(&root), kim, &join, None),
+        "looks like several groups",
+    );
+
+    let groups = ["root", "sales, north", "CN=a,DC=example"];
+    assert_eq!(add(&root, &groups).unwrap().user.groups, groups);
 }

@@ -22,6 +22,7 @@ fn hedy_adds_neo(fixture: &LoginFixture) -> (UserId, SecretText) {
     let added = fixture.login().add_user_as_member(
         fixture.member_credentials(&token),
         &new_user_details("neo", PRIVATE),
+        &[],
         false,
     );
     assert_eq!(added.unwrap().invited_by.display_name(), "console hedy");

@@ -37,6 +37,13 @@ fn a_line_has_only_the_stored_event_and_the_sub() {
     let events = fixture.login().events(Some(user), u32::MAX).unwrap();
     let expected = events.iter().map(|event| {
         let mut line = json!(event);
+        let members = line.as_object_mut().unwrap();
+        for of_the_device in ["device_label", "device_enrolled_at"] {
+            assert_eq!(
+                members.remove(of_the_device).is_some(),
+                event.device.is_some()
+            );
+        }
         line["message"] = json!("login-event");
         assert_eq!(line["sub"], user.to_string());
         line

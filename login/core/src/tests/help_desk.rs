@@ -45,7 +45,7 @@ impl SignedInMember {
         };
         fixture
             .login()
-            .add_user_as_member(fixture.member_credentials(&self.token), &new, false)
+            .add_user_as_member(fixture.member_credentials(&self.token), &new, &[], false)
             .map(drop)
     }
 }

@@ -321,6 +321,52 @@ fn a_search_finds_a_real_name_in_any_case() {
     }
 }
 
+#[test]
+fn a_search_ignores_accents_apostrophes_and_the_order_of_words() {
+    let fixture = LoginFixture::new();
+    let login = fixture.login();
+    let names = [
+        "Jörg Müller",
+        "José García",
+        "Anna Weiß",
+        "Pat O'Brien",
+        "Łukasz Mueller",
+    ];
+    for (at, name) in names.into_iter().enumerate() {
+        let person = UserUpdate {
+            full_name: Some(name.to_owned()),
+            groups: Some(vec![format!("team{}", at / 3)]),
+            ..UserUpdate::named(&format!("u{at}"))
+        };
+        login.add_user(&person).unwrap();
+    }
+
+    for (typed, skip, expected) in [
+        ("muller", 0, "u0"),
+        ("Müller", 0, "u0 u4"),
+        ("MUELLER", 1, "u4"),
+        ("jose garcia", 0, "u1"),
+        ("García, José", 0, "u1"),
+        ("weiss", 0, "u2"),
+        ("O’Brien", 0, "u3"),
+        ("obrien", 0, "u3"),
+        ("lukasz", 0, "u4"),
+        ("u", 1, "u1 u2"),
+        ("jose weiss", 0, ""),
+        ("%", 0, ""),
+    ] {
+        let found = login.search_users(typed, UserFilter { only: None, skip }, 2);
+        let found = Vec::from_iter(found.unwrap().into_iter().map(|(user, _)| user.name));
+        assert_eq!(found.join(" "), expected, "{typed}");
+    }
+
+    let members = login.group_members("team1", "müller", 0, 9).unwrap();
+    assert_eq!(
+        Vec::from_iter(members.iter().map(|user| &user.name)),
+        ["u4"]
+    );
+}
+
 /// Imports with `--keep-going`, and returns the changes with the reader's mistakes.
 fn keep_going(fixture: &LoginFixture, list: &str) -> ImportChanges {
     let options = roster::RosterOptions {

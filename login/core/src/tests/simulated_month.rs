@@ -177,8 +177,16 @@ fn an_administrator_reminds_those_whose_invitation_has_expired() {
             .remind_newcomers(fixture.member_credentials(token))
     };
     assert_error_contains(remind(&desk), "only an administrator");
-    assert_eq!(remind(&root).unwrap().mailed, 1);
-    assert_eq!(remind(&root).unwrap(), ReminderOutcome::default());
+    let first = remind(&root).unwrap();
+    assert_eq!((first.mailed, first.skipped.withdrawn), (1, 1));
+    let second = ReminderOutcome {
+        skipped: crate::SkippedReminders {
+            still_invited: first.skipped.still_invited + 1,
+            ..first.skipped
+        },
+        ..ReminderOutcome::default()
+    };
+    assert_eq!(remind(&root).unwrap(), second);
 
     let mails = post(&fixture);
     assert_eq!(mails.len(), 1);

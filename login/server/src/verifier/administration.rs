@@ -25,7 +25,14 @@ pub enum ConsoleAdminRequest {
     /// Returns the number of members of each group.
     Groups,
     /// Returns [`User`]s.
-    Members { group: String, skip: u32, most: u32 },
+    Members {
+        group: String,
+        /// What to search the members for.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        text: String,
+        skip: u32,
+        most: u32,
+    },
     /// Returns a [`UserChangeResponse`].
     User {
         name: String,
@@ -106,12 +113,13 @@ pub(super) fn execute(
         }
         ConsoleAdminRequest::Members {
             group,
+            text,
             skip,
             most: limit,
         } => {
             let limit = limit.min(MAX_ROWS.into());
             ConsoleAdminResponse::Members(
-                context.run_blocking(|login| login.group_members(&group, skip, limit))?,
+                context.run_blocking(|login| login.group_members(&group, &text, skip, limit))?,
             )
         }
         ConsoleAdminRequest::User {

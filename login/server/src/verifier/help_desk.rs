@@ -56,6 +56,9 @@ pub enum HelpDeskRequest {
     /// Returns an [`operator::InvitationOutcome`].
     Add {
         user: UserDetails,
+        /// Only an administrator may give any.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        groups: Vec<String>,
         by_mail: bool,
     },
     /// Returns an [`operator::InvitationOutcome`] for an invitation, and otherwise the user.
@@ -190,11 +193,19 @@ async fn execute(
             filter,
             most: limit.min(MAX_ROWS.into()),
         },
-        HelpDeskRequest::Add { user, by_mail } => {
-            let made = context
-                .run_blocking(|login| login.add_user_as_member(credentials, &user, by_mail))?;
+        HelpDeskRequest::Add {
+            user,
+            groups,
+            by_mail,
+        } => {
+            let (warnings, made) = context.run_blocking(|login| {
+                let warnings = login.group_warnings(&groups)?;
+                let made = login.add_user_as_member(credentials, &user, &groups, by_mail)?;
+                Ok((warnings, made))
+            })?;
             let changes = ImportChanges {
                 added: vec![user.name],
+                warnings,
                 ..ImportChanges::default()
             };
             return deliver_invitations(context, (changes, vec![made]), None).await;

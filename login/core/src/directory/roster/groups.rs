@@ -111,7 +111,7 @@ impl GroupColumnStyle {
 }
 
 /// Each group once, in the form in which it is stored.
-pub(super) fn distinct(groups: &[String]) -> Vec<String> {
+pub(crate) fn distinct(groups: &[String]) -> Vec<String> {
     let mut seen = HashSet::new();
     let all = groups
         .iter()
@@ -121,7 +121,7 @@ pub(super) fn distinct(groups: &[String]) -> Vec<String> {
 }
 
 /// A directory's name for a group, such as `CN=Staff,DC=example`.
-pub(super) fn is_distinguished(text: &str) -> bool {
+pub(crate) fn is_distinguished(text: &str) -> bool {
     text.trim_start()
         .get(..3)
         .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))

@@ -23,6 +23,7 @@ use serde::Serialize;
 
 use self::columns::RosterColumns;
 use self::damage::ListEncoding;
+pub(crate) use self::groups::{distinct as distinct_groups, is_distinguished};
 use crate::Seconds;
 use crate::name_normalisation::{fold_name, normalise_email};
 use crate::users::UserUpdate;

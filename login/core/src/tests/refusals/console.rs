@@ -66,13 +66,14 @@ fn whoever_may_not_give_a_command_does_not_learn_from_it_that_a_name_is_taken() 
     let taken = new_user_details("hedy", "");
 
     assert_error_contains(
-        login.add_user_as_member(fixture.member_credentials(&desk), &taken, false),
+        login.add_user_as_member(fixture.member_credentials(&desk), &taken, &[], false),
         "hedy has this name",
     );
     assert_refusal(
         login.add_user_as_member(
             fixture.member_credentials(&SecretText::random_long()),
             &taken,
+            &[],
             false,
         ),
         LoginRefusal::SignedOut,
@@ -132,6 +133,7 @@ fn a_right_that_is_gone_is_noticed_at_each_use_even_if_nothing_was_ended() {
         .add_user_as_member(
             fixture.member_credentials(&token),
             &new_user_details("kim", "kim@example.com"),
+            &[],
             false,
         )
         .unwrap();
@@ -175,6 +177,7 @@ fn an_email_to_a_members_address_needs_the_tenure_in_which_it_was_given() {
             .add_user_as_member(
                 fixture.member_credentials(&token),
                 &new_user_details(name, address),
+                &[],
                 false,
             )
             .unwrap()
