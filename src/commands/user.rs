@@ -144,6 +144,8 @@ enum UserSubcommand {
         name: String,
     },
     /// Revoke lost devices permanently, here and at every D-TA.
+    ///
+    /// Also revokes what each has become by a change of PIN, and every device that was added from it.
     #[command(after_help = "Example: dta user revoke alice 3fa9c2d1")]
     Revoke {
         /// The user's name.
@@ -158,6 +160,18 @@ enum UserSubcommand {
         /// revocation quota at the D-TAs.
         #[arg(long)]
         replaced: bool,
+        /// Keep this device, although it was added from a lost one. Repeat the option for each device.
+        #[arg(long, value_name = "DEVICE", conflicts_with_all = ["all", "replaced"])]
+        keep: Vec<String>,
+    },
+    /// Confirm that the user knows a device that was added from a revoked one.
+    #[command(after_help = "Example: dta user keep alice 3fa9c2d1")]
+    Keep {
+        /// The user's name.
+        name: String,
+        /// The devices' ids or names, as shown by `dta user show`.
+        #[arg(required = true)]
+        devices: Vec<String>,
     },
     /// Show the latest sign-ins, wrong PINs and changes.
     #[command(after_help = "Example: dta user events alice --since 2026-11-20")]
@@ -399,12 +413,17 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             name,
             devices,
             replaced,
+            keep,
             all: _,
         } => call_for_user(LoginOperatorRequest::Revoke {
             name,
             devices,
             lost: !replaced,
+            keep,
         }),
+        UserSubcommand::Keep { name, devices } => {
+            call_for_user(LoginOperatorRequest::Keep { name, devices })
+        }
         UserSubcommand::Events(args) => args.run(verifier_args),
         // Scripts wait for this older spelling after they have put a backup in place, so an alarm must not fail it.
         UserSubcommand::Status => super::login::serving_status(verifier_args).map(drop),

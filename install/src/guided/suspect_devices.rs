@@ -138,7 +138,14 @@ impl SuspectDevices<'_> {
                     continue;
                 }
 
+                // Only what the preview has shown is revoked, even if a suspect device has replaced an older one.
+                let show = LoginOperatorRequest::Show(user.name.clone());
+                let mut older = call_verifier::<UserView>(self.config, &show)?.devices;
+                older
+                    .retain(|one| one.enrolled_at < self.since && !revoked.contains(&one.identity));
+
                 let request = LoginOperatorRequest::Revoke {
+                    keep: older.iter().map(|one| one.identity.to_string()).collect(),
                     name: user.name,
                     devices: devices.iter().map(|one| one.identity.to_string()).collect(),
                     lost: true,

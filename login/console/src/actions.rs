@@ -82,7 +82,9 @@ impl ConsoleAction {
             "/revoke" => change(HelpDeskChange::Revoke {
                 device: form.get("device")?.to_owned(),
                 lost: is_ticked("lost"),
+                keep: form.values_with_prefix("keep-"),
             }),
+            "/keep" => change(HelpDeskChange::Keep(form.get("device")?.to_owned())),
             "/describe" => user(
                 field("user"),
                 AdminUserRequest::Describe(newcomer()),

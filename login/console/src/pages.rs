@@ -6,6 +6,7 @@ pub(crate) mod app_form;
 mod events;
 pub(crate) mod groups;
 mod health;
+pub(crate) mod lineage;
 pub(crate) mod privileges;
 pub(crate) mod review;
 pub(crate) mod users;
@@ -217,7 +218,10 @@ impl PageContext<'_> {
                 device.identity
             );
             vec![
-                html! { (device.label) small { (short_id(&device.identity.to_string())) } },
+                html! {
+                    (device.label) small { (short_id(&device.identity.to_string())) }
+                    (self.review_notice(user_view, device, protected_group.is_none()))
+                },
                 badge(
                     BadgeColour::Notice.unless(device.state == DeviceState::Active),
                     device.state.as_str(),
@@ -362,6 +366,7 @@ impl PageContext<'_> {
             (hidden_user_fields(&user_view.user))
             (hidden("device", &device.identity.to_string()))
             (checkbox("lost", "It is lost or stolen", true))
+            (self.line_of(user_view, device))
             button.main { "Revoke permanently" }
         };
         let content = html! {
@@ -480,7 +485,9 @@ impl PageContext<'_> {
 /// The item of the menu below which a page lies.
 fn section_of(path: &str) -> Option<&'static str> {
     match path.split('/').nth(1)? {
-        "user" | "describe" | "invite" | "remind" | "remove" | "revoke" => Some("/users"),
+        "user" | "describe" | "invite" | "remind" | "remove" | "revoke" | "to-review" => {
+            Some("/users")
+        }
         "group" => Some("/groups"),
         "app" => Some("/apps"),
         _ => None,

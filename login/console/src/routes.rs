@@ -107,6 +107,10 @@ impl ConsoleRequest<'_> {
                         })?,
                     )
                 }
+                pages::lineage::TO_REVIEW_PATH => {
+                    let owners: Vec<UserView> = self.send(HelpDeskRequest::ToReview).await?;
+                    context.devices_to_review(&owners)
+                }
                 "/add" => context.add_user_page(query, None),
                 _ => self.show_to_administrator(path, query).await?,
             })

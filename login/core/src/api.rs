@@ -1,5 +1,7 @@
 //! The messages between a device and the verifier: JSON, by POST to `/api/NAME`. `docs/specification/pin-page.md` lists the calls.
 
+use std::collections::BTreeMap;
+
 use base::Hex;
 use mpin::Identity;
 use serde::{Deserialize, Serialize};
@@ -69,6 +71,9 @@ pub struct DeviceView {
     /// Some device before it in that chain is revoked.
     #[serde(default)]
     pub after_revoked: bool,
+    /// The device is `after_revoked`, its user still has it, and nobody has decided to keep it.
+    #[serde(default)]
+    pub needs_review: bool,
     /// The device is under an earlier master key.
     #[serde(default)]
     pub old_key: bool,
@@ -154,10 +159,16 @@ pub enum PinPurpose {
         request: Option<String>,
     },
     AddDevice,
-    /// A device that is `lost` is revoked at the D-TAs too.
+    /// A device that is `lost` is revoked at the D-TAs too, with its [line](crate::lineage) except for `keep`.
     Remove {
         devices: Vec<DeviceId>,
         lost: bool,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        keep: Vec<DeviceId>,
+    },
+    /// Ends the review of a device that descends from a revoked one.
+    Keep {
+        device: DeviceId,
     },
     /// A one-time password for this application, or else for the first that takes passwords. With a `state`, it goes to
     /// the application's form.
@@ -252,6 +263,9 @@ pub struct PinAcceptedResponse {
     pub wrong: u32,
     /// The user's devices that were enrolled since then.
     pub new_devices: Vec<DeviceView>,
+    /// Those of `new_devices` that are an earlier device under a new PIN.
+    #[serde(default)]
+    pub changed_pins: Vec<DeviceId>,
     /// After a login for an application: the value to pass to `/api/onward`, unless `redirect` has the code already.
     pub onward: Option<String>,
     /// Where to go next: the inviting site after an enrolment, a form with its password, or the application with its
@@ -351,4 +365,8 @@ pub struct AccountView {
     /// The device that started this session.
     pub device: DeviceId,
     pub devices: Vec<DeviceView>,
+    /// For each device, the others that would end with it if it were reported as lost in this session.
+    pub ending_with: BTreeMap<DeviceId, Vec<DeviceId>>,
+    /// For each device that another has added, that one's label.
+    pub added_from: BTreeMap<DeviceId, String>,
 }

@@ -1,4 +1,4 @@
-//! The two kinds of email, and the addresses that messages go to and come from.
+//! The kinds of email, and the addresses that messages go to and come from.
 
 use base::time::Timestamp;
 use mail_builder::MessageBuilder;
@@ -8,8 +8,9 @@ use mail_builder::headers::raw::Raw;
 use mail_builder::mime::MimePart;
 use serde::{Deserialize, Serialize};
 
+use crate::api::DeviceView;
 use crate::name_normalisation::{is_valid_name, sendable_address};
-use crate::records::{DeviceRecord, User};
+use crate::records::User;
 use crate::settings::{LoginSettings, Origin};
 use crate::{Seconds, SecretText, random};
 
@@ -54,15 +55,17 @@ impl EmailMessage {
         )
     }
 
+    /// Announces a new device, which may be an earlier one under a new PIN.
     pub(crate) fn new_device(
         user: &User,
-        device: &DeviceRecord,
+        device: &DeviceView,
+        is_change_of_pin: bool,
         url: &str,
         settings: &LoginSettings,
     ) -> Option<Self> {
         let time = format_time(device.enrolled_at);
         Self::from_template(
-            "device",
+            if is_change_of_pin { "pin" } else { "device" },
             user,
             settings,
             &[("url", url), ("label", &device.label), ("time", &time)],

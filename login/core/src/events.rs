@@ -64,6 +64,8 @@ pub(crate) enum LoginEventKind {
     Removed,
     Revoked,
     RevokedHere,
+    /// A device stays although it descends from a revoked one.
+    Kept,
     Blocked,
     Unblocked,
 
@@ -151,6 +153,7 @@ impl LoginEventKind {
             Self::RevokedHere => {
                 "A device of {user} was revoked here, and the D-TAs were not notified"
             }
+            Self::Kept => "A device of {user} was kept, although it was added from a revoked one",
             Self::Blocked => "The D-TA {app} blocked a device of {user}",
             Self::Unblocked => "The D-TA {app} no longer blocks a device of {user}",
             Self::LogAccepted => "An operator accepted that the D-TA {app} has begun a new log",

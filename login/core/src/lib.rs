@@ -63,7 +63,7 @@ mod user_search;
 
 pub use context::LoginContext;
 pub use directory::revocations::{DeviceEndReason, RevocationListExtent};
-pub use directory::{devices, imports, invitations, provenance, roster, users};
+pub use directory::{devices, imports, invitations, lineage, provenance, roster, users};
 pub(crate) use error::none_if_refused;
 pub use error::{Error, LoginRefusal, OAuthErrorCode, Result};
 pub use events::EventFilter;

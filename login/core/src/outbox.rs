@@ -6,6 +6,7 @@ use sql::TransactionAccess;
 use crate::email::EmailMessage;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, OutboxEmailId};
+use crate::lineage::DeviceLineage;
 use crate::records::{CodePurpose, OutboxEmail, User};
 use crate::secrets::MacLabel;
 use crate::{DAY, Error, HOUR, LoginContext, MINUTE, Result, Seconds, SecretText, random};
@@ -169,11 +170,18 @@ impl LoginContext<'_> {
         user.language = user.language.or_else(|| queued.language.clone());
 
         if let Some(device) = queued.device {
-            let device = self.store.device(device)?;
-            let page = self.page_url();
-            return Ok(
-                device.and_then(|device| EmailMessage::new_device(&user, &device, &page, settings))
-            );
+            let all = self.devices(user.id)?;
+            let Some(device) = all.iter().find(|one| one.identity == device) else {
+                return Ok(None);
+            };
+            let is_change = DeviceLineage::new(&all).is_change_of_pin(device);
+            return Ok(EmailMessage::new_device(
+                &user,
+                device,
+                is_change,
+                &self.page_url(),
+                settings,
+            ));
         }
 
         let code = self.derive_invitation_code(queued);

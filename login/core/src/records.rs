@@ -186,6 +186,10 @@ impl DeviceRecord {
     }
 }
 
+/// The devices that were kept although they descend from a revoked one. Each has the [`DeviceRecord::number`] of its
+/// user's newest device at that time.
+pub(crate) type KeptDevices = BTreeMap<DeviceId, i64>;
+
 /// What a single-use code is good for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -10,10 +10,10 @@ dta('app', 'add', 'cluster', '--public', '--device-grant', '--name', 'Cluster');
 
 const nextLine = linesOf(inRepository('target/go/terminal'), ['cluster', 'wiki']);
 await phone.goto(await nextLine());
-await sees(phone, 'Sign a terminal in to Cluster?');
+await sees(phone, 'Sign a TV or program in to Cluster?');
 await click(phone, 'Continue');
-await type(phone, 'sign the terminal in to Cluster', PIN);
-await sees(phone, 'The terminal is signed in to Cluster');
+await type(phone, 'sign the TV or program in to Cluster', PIN);
+await sees(phone, 'The TV or program is signed in to Cluster');
 
 assert.equal(await nextLine(), 'ann is signed in to cluster');
 assert.equal(await nextLine(), 'oidc: expected audience "wiki" got ["cluster"]');

@@ -69,6 +69,7 @@ await type(page, 'wählen Sie eine PIN', '123456');
 await hasButtonInView('Dieb');
 await type(page, 'Dieb', PIN);
 await hasButtonInView('Dieselbe PIN');
+await click(page, 'English');
 await enrol(page, invitation, PIN);
 
 // Without shares, nobody chooses a new PIN either.

@@ -131,8 +131,7 @@ await choose('Done');
 await sees(desktop, 'This device');
 await choose('Remove: <b>Handy</b>');
 await examine(desktop, 'remove', 'signed out at once');
-await tabTo('It is lost or stolen', 'Space');
-await tabTo('PIN (6 digits)');
+assert.ok(await desktop.getByLabel('It is lost or stolen').isChecked());
 await type(desktop, 'signed out at once', PIN);
 await sees(desktop, 'This device');
 await pad('Ihre PIN', '008255', 'Anmelden');
@@ -140,13 +139,15 @@ await examine(phone, 'phone-revoked', 'widerrufen');
 await tap('English');
 await sees(phone, 'This device was revoked');
 await tap('Forget me on this device');
+await examine(phone, 'phone-forget', 'cannot be undone');
+await tap('Delete my key');
 await sees(phone, 'Have an invitation?');
 
-// The browser restarts with that tab. The sample application starts its login again, by the code that the console uses.
+// The browser restarts with that tab, in the language that was chosen. The sample application starts its login again, by the code that the console uses.
 await phone.context().clearCookies({ name: /dta-browser-/ });
 await phone.reload();
-await tap('Zurück zu example');
-await sees(phone, 'Haben Sie eine Einladung?');
+await tap('Back to example');
+await sees(phone, 'Have an invitation?');
 
 // Two people at one desktop. One forgets the PIN, and the new device replaces the locked one.
 for (const command of ['add', 'invite']) {

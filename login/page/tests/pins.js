@@ -81,14 +81,14 @@ assert.deepEqual(states(), ['removed', 'removed', 'active']);
 await click(page, 'Change PIN');
 await type(page, 'PIN that you use now', THIRD);
 await type(page, 'Choose a new PIN', FIRST);
-await page.route('**/api/begin', (route) => route.abort(), { times: 1 });
+await page.route('**/api/begin', (route) => route.abort(), { times: 2 });
 await type(page, 'Repeat the PIN', FIRST);
 await sees(page, 'no connection');
 dta('user', 'invite', 'alice');
 dta('user', 'rename', 'alice', 'alicia');
 await page.context().clearCookies();
 await page.goto(ISSUER);
-await sees(page, 'alice, your PIN');
+await sees(page, 'Type your old PIN');
 
 // Midnight passes while the page waits for the PIN. The page fetches the new permit, and draws a new `x`.
 const calls = [];

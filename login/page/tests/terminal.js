@@ -37,10 +37,10 @@ const poll = (asked) => oidc.pollDeviceAuthorizationGrant(config, { ...asked, in
 // Somebody has sent Ann the link of his own terminal.
 const sent = await ask();
 await phone.goto(`${sent.verification_uri}?user_code=${sent.user_code}`);
-await examine(phone, 'terminal', 'Sign a terminal in to Cluster?');
+await examine(phone, 'terminal', 'Sign a TV or program in to Cluster?');
 await sees(phone, 'Did somebody send you this code');
 await sees(phone, 'It will stay signed in');
-await sees(phone, 'refresh tokens. They work for 30 days');
+await sees(phone, 'That lasts for 30 days');
 await sees(phone, 'It can see your name.');
 assert.equal(await phone.locator('.code').innerText(), sent.user_code);
 // The page does not claim to have ended a code that still works.
@@ -51,6 +51,12 @@ await click(phone, 'Not me');
 await sees(phone, 'Nobody was signed in');
 await assert.rejects(poll(sent), { error: 'access_denied' });
 
+// A browser that is not set up says what the code is for.
+const stranger = await device();
+await stranger.goto(ISSUER);
+await type(stranger, 'Have an invitation?', (await ask()).user_code);
+await sees(stranger, 'That code is for another screen');
+
 // Her own. She has a session, and the page asks for the PIN all the same.
 const own = await ask();
 const polling = poll(own);
@@ -58,15 +64,15 @@ await phone.goto(own.verification_uri);
 await type(phone, 'The code on that screen', own.user_code.toLowerCase());
 await sees(phone, 'It is on the same network');
 await click(phone, 'Continue');
-await type(phone, 'sign the terminal in to Cluster', PIN);
-await examine(phone, 'terminal-done', 'The terminal is signed in to Cluster');
+await type(phone, 'sign the TV or program in to Cluster', PIN);
+await examine(phone, 'terminal-done', 'The TV or program is signed in to Cluster');
 const tokens = await oidc.refreshTokenGrant(config, (await polling).refresh_token);
 assert.equal((await oidc.fetchUserInfo(config, tokens.access_token, sub)).preferred_username, 'ann');
 
 // She sees the terminal among her sessions, as the operator does, and ends it.
 await click(phone, 'Done');
 await click(phone, 'Where you are signed in');
-await examine(phone, 'sessions', 'Cluster, in a terminal');
+await examine(phone, 'sessions', 'Cluster, on a TV or in a program');
 const sessions = () => JSON.parse(dta('user', 'sessions', 'ann', '--json'));
 assert.deepEqual(
   sessions()
@@ -74,8 +80,8 @@ assert.deepEqual(
     .toSorted(),
   ['application', 'browser', 'terminal'],
 );
-await click(phone, 'End: Cluster, in a terminal');
-await phone.getByText('in a terminal').waitFor({ state: 'detached' });
+await click(phone, 'End: Cluster, on a TV or in a program');
+await phone.getByText('on a TV or in a program').waitFor({ state: 'detached' });
 await assert.rejects(oidc.refreshTokenGrant(config, tokens.refresh_token), { error: 'invalid_grant' });
 const { id } = sessions().find(({ kind }) => kind === 'application');
 assert.match(dta('user', 'sign-out', 'ann', id), /^\w{12} {2}browser .* on Chrome on \w+\s*$/);
@@ -85,6 +91,10 @@ await type(phone, 'ann, your PIN', PIN);
 await sees(phone, 'You are signed in');
 await click(phone, 'Where you are signed in');
 await click(phone, 'Sign out everywhere');
+await examine(phone, 'sessions-all', 'Sign out everywhere?');
+await click(phone, 'Sign out everywhere');
+await sees(phone, 'You are signed out everywhere');
+await click(phone, 'Sign in');
 await sees(phone, 'ann, your PIN');
 assert.deepEqual(JSON.parse(dta('user', 'sign-out', 'ann', '--all', '--json')), []);
 
@@ -99,7 +109,7 @@ await examine(phone, 'terminal-apis', 'It can use these APIs as you');
 assert.deepEqual(await apis(), ['<b>Orders</b>', ORDERS, 'payroll', PAYROLL]);
 await click(phone, 'Deutsch');
 await sees(phone, 'kann diese APIs in Ihrem Namen nutzen');
-await sees(phone, 'Refresh-Tokens. Sie gelten 30 Tage');
+await sees(phone, 'Das gilt 30 Tage');
 await click(phone, 'English');
 await sees(phone, 'It can use these APIs as you');
 
@@ -115,7 +125,7 @@ assert.equal(await phone.locator('input').count(), 0);
 // Nor does it for a code that has ended while she read.
 const ended = await ask();
 await phone.goto(ended.verification_uri_complete);
-await sees(phone, 'Sign a terminal in');
+await sees(phone, 'Sign a TV or program in');
 await phone.request.post(`${ISSUER}/api/decline`, { data: { code: ended.user_code } });
 await click(phone, 'Continue');
 await sees(phone, 'This code is mistyped, used or expired');

@@ -13,12 +13,15 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {CryptoKey | Wrapped} signer With a third factor it is wrapped like the token, so that a copy can sign nothing.
  * @property {Wrapped} token
  * @property {number} [namedAt] When the verifier gave this user that name, in milliseconds. An earlier release did not store it.
+ * @property {string} [label] The device's name, for the one that replaces it.
+ * @property {Unfinished} [unfinished] Set until the page has seen a sign-in with the PIN that was chosen for this device.
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
- * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
+ * @typedef {'enrolment' | 'change'} Unfinished After a `change`, the person still knows the PIN of `previous`.
+ * @typedef {{ identity: string, user: string, label: string, state: string, needs_review?: boolean, enrolled_at: number, last_login: number }} Device
  * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, takes_proof_v2?: boolean, no_shares?: boolean }} Invited
- * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
- * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
+ * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, keep?: string[], device?: string, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
+ * @typedef {{ name: string, wrong: number, new_devices: Device[], changed_pins?: string[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {?{ day: number, permit: string }} Permit It is `null` if the login uses no permits.
  * @typedef {{ application: string, address: string, lacks_cookie: boolean }} WayBack
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
@@ -65,6 +68,16 @@ export async function call(name, body) {
   if (!reply.ok || answer === undefined) throw new Refusal('no-answer');
   return answer;
 }
+
+/** A call about the account of `user`. The verifier refuses it if somebody else has signed in since. @param {string} user @param {string} name @param {object} body */
+export const callAs = (user, name, body) => call(`${name}?user=${user}`, body);
+
+/** Whether the verifier says that a code no longer works. @param {'phone' | 'password'} kind @param {string} code */
+export const hasEnded = (kind, code) =>
+  call(`${kind}-status`, { code }).then(
+    ({ works }) => works === false,
+    () => false,
+  );
 
 /** @returns {Promise<Local[]>} */
 export const locals = () => store('readonly', (all) => all.getAll());
@@ -118,6 +131,18 @@ export async function forget(local) {
 /** @param {Local} local */
 const keep = (local) => store('readwrite', (all) => all.put(local));
 
+/** The stored device with this identity, which may be one whose successor is unfinished. @param {string} identity */
+export const findLocal = async (identity) =>
+  (await locals()).flatMap((local) => [local, local.previous]).find((local) => local?.identity === identity);
+
+/** An earlier release did not store the device's name. @param {Device} device */
+export const rememberLabel = ({ user, identity, label }) =>
+  store('readwrite', (all) => {
+    const found = all.get(user);
+    found.onsuccess = () => found.result?.identity === identity && all.put({ ...found.result, label });
+    return found;
+  });
+
 /**
  * The locks that are open. A view reads its own `Local`, so it asks for a finger once, however many logins it needs.
  * @type {WeakMap<Local, TokenKey>}
@@ -157,19 +182,18 @@ export const newLock = (name, isPersonal) =>
 /**
  * Enrols the device that takes the place of `local`, and keeps its third factor.
  * @param {Local} local @param {{ code: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin
+ * @param {boolean} isNewPin
  */
-export async function succeed(local, { code, takes_proof_v2 }, label, pin) {
-  return enrol(
-    code,
-    { ...local, takes_proof_v2 },
-    label,
-    pin,
-    await (local.token.credential ? open(local) : plainLock()),
-  );
+export async function succeed(local, { code, takes_proof_v2 }, label, pin, isNewPin) {
+  const lock = await (local.token.credential ? open(local) : plainLock());
+  return enrol(code, { ...local, takes_proof_v2 }, label, pin, lock, isNewPin ? 'change' : undefined);
 }
 
-/** @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
-export async function enrol(code, invited, label, pin, lock) {
+/**
+ * @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label
+ * @param {string} pin @param {TokenKey} lock @param {Unfinished} [unfinished] @returns {Promise<Local>}
+ */
+export async function enrol(code, invited, label, pin, lock, unfinished) {
   const { subtle } = crypto;
   const pair = await subtle.generateKey(P256, Boolean(lock.credential), ['sign']);
   const signer = lock.credential
@@ -183,10 +207,23 @@ export async function enrol(code, invited, label, pin, lock) {
   const token = await wrap(lock, bytes(await compute({ token: { seed, shares, identity, pin } })));
   const { user, name } = invited;
   const before = (await locals()).find((one) => one.user === user);
-  // One that has never logged in is replaced by this enrolment, and the one before it still has to end.
-  const previous = before?.previous ?? before;
+  // Of two stored devices, the earlier has still to end, unless the later one's first login has ended it unnoticed.
+  const isEarlierAlive = before?.previous && !(await isRemoved(before.previous));
+  const previous = isEarlierAlive ? before.previous : before && { ...before, previous: undefined };
   const namedAt = before?.name === name ? before.namedAt : Date.now();
-  const local = { user, name, namedAt, identity, digits: pin.length, device, signer, token, previous };
+  const local = {
+    user,
+    name,
+    namedAt,
+    identity,
+    digits: pin.length,
+    device,
+    signer,
+    token,
+    previous,
+    unfinished,
+    label: label || before?.label,
+  };
   opened.set(local, lock);
   await keep(local);
   void navigator.storage?.persist?.();
@@ -224,9 +261,10 @@ export async function logIn(local, pin, purpose, goesOnward = false) {
   // The login that has ended the previous device may have brought news, which the person reads first.
   const accepted = await prove(local, pin, purpose, goesOnward && !previous);
   if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name, namedAt: Date.now() }));
-  return first
-    ? { ...accepted, redirect: first.redirect, wrong: first.wrong, new_devices: first.new_devices }
-    : accepted;
+  if (local.unfinished) await keep(Object.assign(local, { unfinished: undefined }));
+  if (!first) return accepted;
+  const { redirect, wrong, new_devices, changed_pins } = first;
+  return { ...accepted, redirect, wrong, new_devices, changed_pins };
 }
 
 /** @param {Local} local @param {string} pin @param {Purpose} purpose @param {boolean} [goesOnward] @returns {Promise<Accepted>} */

@@ -2,10 +2,13 @@
 import {
   Refusal,
   call,
+  callAs,
   enrol,
   fallBack,
   fetchPermit,
+  findLocal,
   forget,
+  hasEnded,
   hasLostKeys,
   hasOutdatedName,
   locals,
@@ -14,9 +17,11 @@ import {
   newLock,
   offeredLocals,
   prepare,
+  rememberLabel,
   sign,
   succeed,
 } from './device.js';
+import { deviceRow, removalChoices } from './device-list.js';
 import { isGuessable } from './guessable.js';
 import { askApproval, showDigits, showSignedIn, usePhone } from './phone.js';
 import { showSessions } from './sessions.js';
@@ -40,6 +45,8 @@ import {
   speak,
   t,
   textForm,
+  tick,
+  watch,
   when,
 } from './view.js';
 import { mayVerifyPeople } from './wrapping.js';
@@ -47,7 +54,7 @@ import { mayVerifyPeople } from './wrapping.js';
 /**
  * @import { Accepted, Device, Invited, Local, Purpose, WayBack } from './device.js'
  * @import { Screen } from './phone.js'
- * @typedef {{ name: string, device: string, devices: Device[] }} Account
+ * @import { Account } from './device-list.js'
  * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean, phone: boolean, signing: ?Signing, onward?: ?string }} Asked
  * @typedef {{ authorization_details: { text: string, sha256?: string }[] }} Signing
  * @typedef {{ id: string, name: ?string, form: boolean }} Taker An application that takes one-time passwords.
@@ -68,11 +75,16 @@ import { mayVerifyPeople } from './wrapping.js';
 const FINAL = ['locked', 'revoked', 'removed', 'disabled'];
 /** Refusals of a task that a right PIN would get too. */
 const IN_VAIN = ['not-allowed', 'other-user', 'unknown-phone-code', 'stale-request', 'no-passwords'];
-/** How long a code for another device works, and how often the page looks whether it was used. In milliseconds. */
-const [CODE_LIFE, LOOK_EVERY] = [300_000, 2_000];
+/** Failures that leave open whether a request has had its effect, or that may pass. */
+const PASSING = ['offline', 'no-answer', 'no-verdict', 'unavailable', 'no-permit', 'expired', 'too-many'];
+/** How long a password or a code for another device works, in milliseconds. */
+const CODE_LIFE = 300_000;
+const LANGUAGE_KEY = 'dta-language';
 /** @type {Context} */
 let context;
-let chosenLanguage = '';
+let chosenLanguage = withStorage((storage) => storage.getItem(LANGUAGE_KEY)) ?? '';
+/** Whether a view of the account has added an entry to the browser's history. */
+let isBelowAccount = false;
 /** @type {?Screen} */
 let approving = null;
 /** The heading of the last view that only waits for a sign-in, so that nothing is lost if it goes. @type {?Node} */
@@ -86,6 +98,15 @@ const application = () => context.asked?.name ?? context.asked?.application ?? '
 const is = (error, ...codes) => error instanceof Refusal && codes.includes(error.message);
 /** @param {() => unknown} view */
 const back = (view) => button(t('back'), view, 'quiet');
+
+/** A browser that blocks storage throws, and must still get the page that says so. @template T @param {(storage: Storage) => T} use */
+function withStorage(use) {
+  try {
+    return use(localStorage);
+  } catch {
+    return undefined;
+  }
+}
 
 async function refresh() {
   context = await call('context', { request: wish().get('request') });
@@ -144,7 +165,7 @@ async function askAgain() {
   if (document.hidden || !view?.isConnected) return;
 
   const standing = (/** @type {Context} */ { asked, account }) =>
-    asked ? asked.refuses : Boolean(account) && !isForSomethingElse();
+    asked ? asked.refuses : !isForSomethingElse() && account?.device;
   const hasChanged = await call('context', { request: wish().get('request') }).then(
     (now) => Boolean(now.asked?.onward) || standing(now) !== standing(context),
     (error) => is(error, 'stale-request'),
@@ -190,6 +211,7 @@ function offerLanguages(languages) {
     .map((language) => {
       const choose = () => {
         chosenLanguage = language;
+        withStorage((storage) => storage.setItem(LANGUAGE_KEY, language));
         return start();
       };
       const name = new Intl.DisplayNames(language, { type: 'language' }).of(language) ?? language;
@@ -219,14 +241,27 @@ async function chooseUser() {
   showWaiting(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
-/** @param {Local} local @returns {Promise<void>} */
-async function signIn(local) {
-  const refusal = await fetchPermit(local).catch((error) => error);
+/** @param {Local} local @param {boolean} [isOldPin] Whether a new PIN was chosen after this one. @returns {Promise<void>} */
+async function signIn(local, isOldPin = false) {
+  let refusal = await fetchPermit(local).catch((error) => error);
   const previous = is(refusal, 'removed') && (await fallBack(local));
-  if (previous) return signIn(previous);
+  if (previous) return signIn(previous, Boolean(local.unfinished));
+
+  // A change of PIN takes effect when it ends the old device. Both stay stored, since its request may still arrive.
+  if (local.unfinished === 'change' && local.previous && !(refusal instanceof Refusal)) {
+    const earlier = await fetchPermit(local.previous).catch((error) => error);
+    if (!(earlier instanceof Refusal)) return signIn(local.previous, true);
+    if (!is(earlier, ...FINAL)) refusal = earlier;
+  }
+
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
   if (refusal instanceof Refusal)
-    return noPinNow(refusal, () => signIn(local), phoneOffer('quiet'), button(t('pin.other'), chooseUser, 'quiet'));
+    return noPinNow(
+      refusal,
+      () => signIn(local, isOldPin),
+      phoneOffer('quiet'),
+      button(t('pin.other'), chooseUser, 'quiet'),
+    );
 
   const { why, submit, purpose, then, more, at } = task();
   const refused = at && (await refusalOf(local, at.wanted));
@@ -236,13 +271,12 @@ async function signIn(local) {
   showWaiting(
     t('pin.title', { name: local.name }),
     ...why,
+    (isOldPin || local.unfinished) && h('p', { class: 'warn' }, isOldPin ? t('pin.old') : t('pin.new')),
     pinForm({ ...local, submit }, attempt),
     ...more,
     button(t('pin.other'), chooseUser, 'quiet'),
     button(t('pin.forgot'), () => setUpAgain(t('forgot.title'), t('forgot.how')), 'quiet'),
   );
-  // The focus is on the PIN, which may be far below the beginning of a text to sign.
-  scrollTo(0, 0);
 }
 
 /** Without today's permit, no PIN can work. @param {unknown} refusal @param {() => unknown} again @param {Task['more']} more */
@@ -363,7 +397,7 @@ async function afterMoving(local, pin, then) {
   if (no_shares || (!moves && !needsRenewal(local))) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
     // A verifier that moves devices knows both versions of the proof.
-    const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen).catch(() => null);
+    const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen, chosen !== pin).catch(() => null);
     if (
       next &&
       (await fetchPermit(next).then(
@@ -386,7 +420,13 @@ async function afterMoving(local, pin, then) {
   const begin = (/** @type {Accepted} */ { code }) => {
     if (!new_pin) return move(code, pin);
     return choosePin(
-      { title: t('change.choose'), why: t('move.why'), submit: t('change.title'), old: pin },
+      {
+        title: t('change.choose'),
+        why: t('move.why'),
+        submit: t('change.title'),
+        old: pin,
+        leave: () => signIn(local),
+      },
       local,
       (chosen) => move(code, chosen),
     );
@@ -431,18 +471,32 @@ async function deviceIsOut(local, refusal) {
   // Another tab may have replaced it.
   const stored = (await locals()).find(({ user }) => user === local.user);
   if (stored && stored.identity !== local.identity) return signIn(stored);
+
+  const askToForget = () =>
+    show(
+      t('gone.ask', { name: local.name }),
+      p(t('gone.why')),
+      button(t('gone.delete'), () => forget(local).then(welcome)),
+      back(() => deviceIsOut(local, refusal)),
+    );
+  // A disabled user's key works again later, and nobody can invite them meanwhile.
+  const isDisabled = is(refusal, 'disabled');
   show(
     t('gone.title', { name: local.name }),
     p(explain(refusal)),
-    button(t('gone.again'), setUpAgain, 'main'),
+    isDisabled && p(t('gone.disabled')),
+    isDisabled ? button(t('problem.again'), () => signIn(local), 'main') : button(t('gone.again'), setUpAgain, 'main'),
     button(t('pin.other'), chooseUser, 'quiet'),
-    button(t('gone.forget'), () => forget(local).then(welcome), 'quiet'),
+    button(t('gone.forget'), askToForget, 'quiet'),
   );
 }
 
 /** Shows what happened since the last login, if anything. @param {Accepted} accepted @param {() => unknown} then */
-function news({ wrong, new_devices }, then) {
-  const lines = new_devices.map(({ label, enrolled_at }) => t('news.device', { label, time: when(enrolled_at) }));
+function news({ wrong, new_devices, changed_pins }, then) {
+  const lines = new_devices.map(({ identity, label, enrolled_at }) => {
+    const values = { label, time: when(enrolled_at) };
+    return changed_pins?.includes(identity) ? t('news.pin', values) : t('news.device', values);
+  });
   if (wrong) lines.unshift(t('news.wrong', { count: wrong }));
   if (!lines.length) return then();
   return show(
@@ -493,8 +547,9 @@ async function showCodeForm(title, how, mayBeNew) {
     title,
     sentBy(),
     phoneOffer(),
+    approving && h('p', { class: 'warn' }, t('code.screen', { site: location.host })),
     p(how),
-    textForm(t('code.label'), 'one-time-code', (typed) => invitation(typed.replace(/.*code=/, ''))),
+    textForm(t('code.label'), 'one-time-code', (typed) => typedCode(typed.replace(/.*(code|approve)=/, ''))),
     mayBeNew && p(t('code.before')),
     verify_at && button(t('code.verify'), () => location.assign(verify_at), 'quiet'),
     mail && button(t('code.mail'), askForMail, 'quiet'),
@@ -502,6 +557,15 @@ async function showCodeForm(title, how, mayBeNew) {
     (await locals()).length > 0 && back(welcome),
   );
 }
+
+/** A TV's code looks like the code for a new device. @param {string} code */
+const typedCode = (code) =>
+  invitation(code).catch(async (error) => {
+    if (!is(error, 'unknown-code') || !context.phone) throw error;
+    await call('approval', { code }).catch(() => Promise.reject(error));
+    if ((await locals()).length) return approve(code);
+    show(t('code.screen-title'), p(t('code.screen', { site: location.host })), back(askForCode));
+  });
 
 /** Every name gets the same texts, so that they do not reveal who has an account. */
 function askForMail() {
@@ -515,7 +579,15 @@ function askForMail() {
 
 /** An invitation's link that was opened again, or too late. @param {unknown} refusal */
 async function spentInvitation(refusal) {
-  const isSetUp = (await locals()).length > 0;
+  const all = await locals();
+  // This very browser may have used it, and lost the reply.
+  const unfinished = is(refusal, 'used-code') && all.find((local) => local.unfinished === 'enrolment');
+  if (unfinished) {
+    history.replaceState(null, '', location.pathname);
+    return signIn(unfinished);
+  }
+
+  const isSetUp = all.length > 0;
   show(
     is(refusal, 'used-code') ? t('spent.used') : t('spent.title'),
     p(explain(refusal)),
@@ -556,7 +628,12 @@ async function invitation(code) {
   /** @type {Invited} */
   const invited = await call('invitation', { code });
   if (invited.no_shares) return noEnrolmentNow(code);
-  const label = h('input', { value: invited.label ?? describeBrowser(), maxlength: '64', autocomplete: 'off' });
+  const before = (await locals()).find(({ user }) => user === invited.user);
+  const label = h('input', {
+    value: invited.label ?? before?.label ?? describeBrowser(),
+    maxlength: '64',
+    autocomplete: 'off',
+  });
   const willAsk = navigator.userAgent.includes('Firefox') && !(await navigator.storage?.persisted?.());
   const [personal, isOffered] = [
     h('input', { type: 'checkbox' }),
@@ -569,13 +646,25 @@ async function invitation(code) {
       label.value.trim() || describeBrowser(),
       pin,
       await newLock(invited.name, personal.checked),
+      'enrolment',
     );
-    await enrolled(local, pin, await logIn(local, pin, signingIn()));
+    const hasReplaced = Boolean(local.previous);
+    await complete(
+      async () => enrolled(local, pin, await logIn(local, pin, signingIn()), hasReplaced),
+      () => spentInvitation(new Refusal('unknown-code')),
+    );
   };
   // Somebody who has typed the code has chosen this browser. No page can tell whether its window is private.
-  const advice = wish().get('code') === code ? usualBrowser() : p(t('enrol.private'));
+  const isLink = wish().get('code') === code;
+  const advice = isLink ? usualBrowser() : p(t('enrol.private'));
   choosePin(
-    { title: t('enrol.title', { name: invited.name }), why: t('enrol.why'), advice, submit: t('enrol.submit') },
+    {
+      title: t('enrol.title', { name: invited.name }),
+      why: t('enrol.why'),
+      advice,
+      submit: t('enrol.submit'),
+      leave: isLink ? undefined : welcome,
+    },
     { name: invited.name, digits: invited.pin_digits },
     finish,
     h('label', {}, t('enrol.label'), label),
@@ -586,12 +675,13 @@ async function invitation(code) {
 
 /**
  * Asks for a new PIN twice.
- * @param {{ title: string, why: string, advice?: Node | false, submit: string, old?: string }} texts
+ * @param {{ title: string, why: string, advice?: Node | false, submit: string, old?: string, leave?: () => unknown }} texts
  * @param {{ name: string, digits: number }} owner @param {(pin: string) => unknown} finish @param {(Node | false)[]} more
  */
-function choosePin({ title, why, advice, submit, old }, { name, digits }, finish, ...more) {
+function choosePin({ title, why, advice, submit, old, leave }, { name, digits }, finish, ...more) {
   const about = { name, digits, isNew: true };
-  const choose = () => show(title, p(why), advice, pinForm({ ...about, submit: t('continue') }, repeat));
+  const choose = () =>
+    show(title, p(why), advice, pinForm({ ...about, submit: t('continue') }, repeat), leave && back(leave));
   const repeat = (/** @type {string} */ first) => {
     if (isGuessable(first)) throw new Refusal('pin-guessable');
     if (first === old) throw new Refusal('pin-same');
@@ -600,74 +690,125 @@ function choosePin({ title, why, advice, submit, old }, { name, digits }, finish
       choose();
       throw new Refusal('pins-differ');
     };
-    show(t('enrol.repeat'), pinForm({ ...about, submit }, compare, ...more));
+    show(t('enrol.repeat'), pinForm({ ...about, submit }, compare, ...more), back(choose));
   };
   choose();
 }
 
-/** Asks which device the new one replaces. @param {Local} local @param {string} pin @param {Accepted} accepted */
-async function enrolled(local, pin, accepted) {
+/**
+ * Runs the steps after a new device is stored. They can be repeated safely, so after a lost request or reply, repeating
+ * them is how the page learns what has happened. Enrolling again would not do: the code may be used by then.
+ * @param {() => Promise<unknown>} steps @param {() => unknown} tooLate The view if the code has ended unused.
+ * @returns {Promise<unknown>}
+ */
+async function complete(steps, tooLate) {
+  try {
+    return await steps().catch((error) => (is(error, ...PASSING) ? steps() : Promise.reject(error)));
+  } catch (error) {
+    if (is(error, 'removed')) return tooLate();
+    if (!is(error, ...PASSING)) throw error;
+    return show(
+      t('enrol.cut'),
+      // The advice of `no-verdict` is about typing a PIN.
+      p(explain(is(error, 'no-verdict') ? new Refusal('no-answer') : error)),
+      p(t('enrol.unsure')),
+      button(t('problem.again'), () => complete(steps, tooLate), 'main'),
+    );
+  }
+}
+
+/**
+ * Asks which device the new one replaces, unless it has replaced this browser's earlier one.
+ * @param {Local} local @param {string} pin @param {Accepted} accepted @param {boolean} hasReplaced
+ */
+async function enrolled(local, pin, accepted, hasReplaced) {
   if (wish().has('code')) history.replaceState(null, '', location.pathname);
   await refresh();
-  const others = context.account?.devices.filter((device) => device.identity !== local.identity) ?? [];
+  const mine = context.account;
+  const others = mine?.devices.filter((device) => device.identity !== local.identity) ?? [];
   const proceed = () => (isForSomethingElse() ? welcome() : goOn(accepted));
-  if (!others.length) return proceed();
-  const lost = h('input', { type: 'checkbox' });
-  const replace = (/** @type {Device} */ old) => async () => {
-    await logIn(local, pin, { to: 'remove', devices: [old.identity], lost: lost.checked });
-    await proceed();
+  if (!mine || !others.length || hasReplaced) return proceed();
+
+  const confirm = (/** @type {Device} */ old) => {
+    const { questions, purpose } = removalChoices(mine, old, t('replace.lost'));
+    const replace = () => logIn(local, pin, purpose()).then(proceed);
+    show(
+      t('remove.title', { label: old.label }),
+      p(t('remove.why')),
+      ...questions,
+      button(t('replace.do'), replace, 'main'),
+      back(ask),
+    );
   };
-  show(
-    t('replace.title'),
-    button(t('replace.none'), proceed, 'main'),
-    p(t('replace.why')),
-    tick(lost, t('replace.lost')),
-    h('ul', {}, ...others.map((old) => deviceRow(old, t('replace.do'), replace(old)))),
-  );
+  const ask = () =>
+    show(
+      t('replace.title'),
+      button(t('replace.none'), proceed, 'main'),
+      p(t('replace.why')),
+      h('ul', {}, ...others.map((old) => deviceRow(mine, old, [t('replace.do'), () => confirm(old)]))),
+    );
+  return ask();
 }
 
 // --- The account
 
 /** @param {Account} mine @returns {Promise<void>} */
 async function account(mine) {
-  const local = (await locals()).find((one) => one.identity === mine.device);
+  const local = await findLocal(mine.device);
   // The browser has cleared its storage but kept its cookie.
   if (!local) return (await hasLostKeys()) ? call('sign-out', {}).then(home) : signOut(null);
-  show(
+
+  const inHand = mine.devices.find(({ identity }) => identity === mine.device);
+  if (inHand && inHand.label !== local.label) await rememberLabel(inHand);
+
+  const withPin = (/** @type {() => unknown} */ view) => belowAccount(withPermit(local, view));
+  const row = (/** @type {Device} */ device) => {
+    /** @type {[string, () => unknown][]} */
+    const actions = [[t('remove.do'), withPin(() => remove(local, device, mine))]];
+    if (device.needs_review && !inHand?.needs_review)
+      actions.push([t('keep.do'), withPin(() => keepDevice(local, device))]);
+    return deviceRow(mine, device, ...actions);
+  };
+  showWaiting(
     t('account.title'),
     p(t('account.who', { name: mine.name })),
-    h(
-      'ul',
-      {},
-      ...mine.devices.map((device) =>
-        deviceRow(
-          device,
-          t('remove.do'),
-          withPermit(local, () => remove(local, device, mine.devices)),
-        ),
-      ),
-    ),
+    h('ul', {}, ...mine.devices.map(row)),
     button(
       t('add.title'),
-      withPermit(local, () =>
+      withPin(() =>
         codeFor(local, { to: 'add-device' }, t('add.title'), t('add.why'), t('add.how', { site: location.host })),
       ),
       'main',
     ),
     button(
       t('change.title'),
-      withPermit(local, () => changePin(local, mine)),
+      withPin(() => changePin(local, inHand?.label ?? describeBrowser())),
     ),
-    button(t('sessions.title'), () => showSessions(home)),
-    screenOffer(),
+    button(
+      t('sessions.title'),
+      belowAccount(() => showSessions(local.user, home)),
+    ),
+    context.phone && button(t('approve.other'), belowAccount(askForScreen)),
     !!context.passwords?.length &&
       button(
         t('otp.title'),
-        withPermit(local, () => password(local, context.passwords ?? [])),
+        withPin(() => password(local, context.passwords ?? [])),
       ),
-    button(t('out.do'), () => signOut(null)),
+    button(t('out.do'), () => callAs(local.user, 'sign-out', {}).then(signedOut)),
     h('small', {}, t('account.dtas', { dtas: context.dtas.join(', ') })),
   );
+}
+
+/** Opens a view from which the browser's Back leads to the account. @param {() => unknown} view */
+const belowAccount = (view) => () => {
+  if (!isBelowAccount) history.pushState(null, '');
+  isBelowAccount = true;
+  return view();
+};
+
+function returnToAccount() {
+  if (isBelowAccount && !location.hash) void act(home);
+  isBelowAccount = false;
 }
 
 /** @param {Local} local @param {Taker[]} takers */
@@ -682,52 +823,49 @@ function password(local, takers) {
   return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => named(one))), back(home));
 }
 
-/** @param {Device} device @param {string} verb @param {() => unknown} action */
-function deviceRow({ identity, label, state, last_login }, verb, action) {
-  const used = identity === context.account?.device ? t('account.this') : t('account.used', { time: when(last_login) });
-  const about = h('div', {}, h('strong', {}, label), h('small', {}, state === 'locked' ? t('account.locked') : used));
-  const offer = button(verb, action, 'quiet');
-  offer.setAttribute('aria-label', `${verb}: ${label}`);
-  return h('li', {}, about, offer);
-}
-
-/** @param {HTMLInputElement} box @param {string} text */
-const tick = (box, text) => h('label', { class: 'tick' }, box, text);
-
-/** @param {Local} local @param {Device} device @param {Device[]} all */
-function remove(local, device, all) {
-  const family = new Set([device]);
-  for (const parent of family) for (const one of all) if (one.descends_from === parent.identity) family.add(one);
-  const added = [...family].slice(1).filter((one) => one.identity !== local.identity);
-  const [lost, ...boxes] = [device, ...added].map(() => h('input', { type: 'checkbox' }));
-  const chosen = () => [device, ...added.filter((_, at) => boxes[at].checked)].map((one) => one.identity);
-  const done = () => (device.identity === local.identity ? forget(local).then(home) : home());
+/** @param {Local} local @param {Device} device @param {Account} mine */
+function remove(local, device, mine) {
+  const { questions, purpose } = removalChoices(mine, device, t('remove.lost'));
+  const done = async () => {
+    if (device.identity !== local.identity) return home();
+    await forget(local);
+    show(t('remove.done'), p(t('remove.after')), button(t('done'), home, 'main'));
+  };
   show(
     t('remove.title', { label: device.label }),
-    p(all.length === 1 ? t('remove.last') : t('remove.why')),
-    tick(lost, t('remove.lost')),
-    ...added.map(({ label }, at) => tick(boxes[at], t('remove.added', { label }))),
-    pinFor(local, t('remove.do'), () => ({ to: 'remove', devices: chosen(), lost: lost.checked }), done),
+    p(mine.devices.length === 1 ? t('remove.last') : t('remove.why')),
+    ...questions,
+    pinFor(local, t('remove.do'), purpose, done),
     back(home),
   );
-  lost.focus();
 }
 
-/** The new PIN belongs to a new device, which ends this one. So a copy of the old token is worth nothing. @param {Local} local @param {Account} mine */
-function changePin(local, mine) {
-  const label = mine.devices.find((device) => device.identity === local.identity)?.label ?? describeBrowser();
+/** @param {Local} local @param {Device} device */
+function keepDevice(local, { identity, label }) {
+  const form = pinFor(local, t('keep.do'), () => ({ to: 'keep', device: identity }), home);
+  show(t('keep.title', { label }), p(t('keep.why')), form, back(home));
+}
+
+/** The new PIN belongs to a new device, which ends this one. So a copy of the old token is worth nothing. @param {Local} local @param {string} label */
+function changePin(local, label) {
+  const tooLate = () => show(t('move.later'), p(t('error.change-late')), back(home));
   const choose = async (/** @type {string} */ old, /** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
     if (invited.no_shares) return show(t('move.later'), p(t('change.outage')), back(home));
     const finish = async (/** @type {string} */ pin) => {
-      const next = await succeed(local, { ...invited, code }, label, pin).catch((error) =>
-        Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error),
+      const next = await succeed(local, { ...invited, code }, label, pin, true).catch((error) =>
+        is(error, 'unknown-code') ? null : Promise.reject(error),
       );
-      await logIn(next, pin, { to: 'sign-in' });
-      show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
+      if (!next) return tooLate();
+      const signInAnew = async () => {
+        await logIn(next, pin, { to: 'sign-in' });
+        show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
+      };
+      // Once the old device has ended, `removed` means that the new one has ended since.
+      return complete(signInAnew, () => (next.previous ? tooLate() : signIn(next)));
     };
     choosePin(
-      { title: t('change.choose'), why: t('enrol.why'), submit: t('change.title'), old },
+      { title: t('change.choose'), why: t('enrol.why'), submit: t('change.title'), old, leave: home },
       { name: invited.name, digits: invited.pin_digits },
       finish,
     );
@@ -739,16 +877,22 @@ function changePin(local, mine) {
       () => ({ to: 'add-device' }),
       (accepted) => choose(old, accepted),
     );
-  show(t('change.title'), p(t('change.first')), pinForm({ ...local, submit: t('continue') }, check), back(home));
+  show(
+    t('change.title'),
+    p(t('change.ends')),
+    p(t('change.first')),
+    pinForm({ ...local, submit: t('continue') }, check),
+    back(home),
+  );
 }
 
 /** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} why @param {string} how */
 function codeFor(local, purpose, title, why, how) {
   const present = async (/** @type {Accepted} */ { code, qr }) => {
-    const shown = showCode(code);
+    const [shown, end] = [showCode(code), Date.now() + CODE_LIFE];
     await refresh();
-    show(title, p(how), qr && qrCode(qr, t('add.qr')), shown, button(t('done'), home, 'main'));
-    if (qr) void watchCode(shown);
+    show(title, qr && qrCode(qr, t('add.qr')), shown, p(how), button(t('done'), home, 'main'));
+    void (qr ? watchCode(shown, end) : watchPassword(shown, code, end));
   };
   show(
     title,
@@ -759,23 +903,26 @@ function codeFor(local, purpose, title, why, how) {
   );
 }
 
-/** While the code for another device is shown, says when it has been used or has expired. @param {Node} shown */
-async function watchCode(shown) {
-  const [known, end] = [context.account?.devices.map(({ identity }) => identity), Date.now() + CODE_LIFE];
-  while (shown.isConnected) {
-    await new Promise((done) => setTimeout(done, LOOK_EVERY));
+/** @param {string} title @param {string} [more] */
+const codeIsOver = (title, more) => () => show(title, more && p(more), button(t('done'), home, 'main'));
+
+/** Says when the code for another device has been used or has expired. @param {Node} shown @param {number} end */
+function watchCode(shown, end) {
+  const before = context.account;
+  return watch(shown, async () => {
     /** @type {?Context} */
     const now = await call('context', {}).catch(() => null);
-    const added = now?.account?.devices.find(({ identity }) => !known?.includes(identity));
-    if (shown.isConnected && (added || Date.now() > end)) {
-      show(
-        added ? t('add.used', { label: added.label }) : t('add.expired'),
-        added && p(t('add.check')),
-        button(t('done'), home, 'main'),
-      );
-    }
-  }
+    // Somebody else may have signed in at another tab.
+    const devices = now?.account?.device === before?.device ? now?.account?.devices : [];
+    const added = devices?.find(({ identity }) => before?.devices.every((known) => known.identity !== identity));
+    if (added) return codeIsOver(t('add.used', { label: added.label }), t('add.check'));
+    return Date.now() > end && codeIsOver(t('add.expired'));
+  });
 }
+
+/** @param {Node} shown @param {string} code @param {number} end */
+const watchPassword = (shown, code, end) =>
+  watch(shown, async () => (Date.now() > end || (await hasEnded('password', code))) && codeIsOver(t('otp.over')));
 
 /** @param {?string} logout */
 async function signOut(logout) {
@@ -793,7 +940,11 @@ function nobodyHere() {
 }
 
 byId('site').textContent = location.host;
-onFailure((error) => (is(error, 'stale-request') ? start() : Promise.reject(error)));
+// Without an application's request or a screen, `other-user` means that somebody else has signed in at another tab.
+const isOutdated = (/** @type {unknown} */ error) =>
+  is(error, 'stale-request') || (is(error, 'other-user') && !context.asked && !approving);
+onFailure((error) => (isOutdated(error) ? start() : Promise.reject(error)));
+addEventListener('popstate', returnToAccount);
 addEventListener('hashchange', start);
 addEventListener('focus', askAgain);
 // A phone may show a tab without giving it the focus.

@@ -1,7 +1,7 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
 // A terminal of the device grant is approved in the same views, and takes no digits.
-import { call } from './device.js';
-import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCode, t } from './view.js';
+import { call, hasEnded } from './device.js';
+import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCode, t, watch } from './view.js';
 
 /**
  * @typedef {{ code: string, application: string, needs?: string, isTerminal: boolean }} Screen A screen that this phone is about to sign in.
@@ -13,22 +13,33 @@ const DIGITS = 6;
 /** On the screen. @param {?string} request @param {(confirmed: { onward: string }) => unknown} then @param {() => unknown} leave */
 export async function usePhone(request, then, leave) {
   const { code, qr } = await call('phone', { request, browser: describeBrowser() });
-  const confirm = async (/** @type {string} */ digits) => then(await call('confirm', { request, code, digits }));
+  const again = () => usePhone(request, then, leave);
+  const showOver = () =>
+    show(t('phone.over'), button(t('phone.again'), again, 'main'), button(t('back'), leave, 'quiet'));
+  // The view stays while the application loads.
+  let isUsed = false;
+  const confirm = async (/** @type {string} */ digits) => {
+    const confirmed = await call('confirm', { request, code, digits }).catch((error) => {
+      if (error.message === 'unknown-phone-code') showOver();
+      throw error;
+    });
+    isUsed = true;
+    return then(confirmed);
+  };
   // A network has only a few codes at a time.
   const instead = (/** @type {() => unknown} */ view) => () => call('decline', { code }).then(view, view);
+
+  const shown = showCode(code);
   show(
     t('phone.use'),
-    p(t('phone.how', { site: location.host })),
     qrCode(qr, t('phone.qr')),
-    showCode(code),
+    shown,
+    p(t('phone.how', { site: location.host })),
     digitsForm(t('phone.digits'), DIGITS, confirm),
-    button(
-      t('phone.again'),
-      instead(() => usePhone(request, then, leave)),
-      'quiet',
-    ),
+    button(t('phone.again'), instead(again), 'quiet'),
     button(t('back'), instead(leave), 'quiet'),
   );
+  void watch(shown, async () => !isUsed && (await hasEnded('phone', code)) && showOver);
 }
 
 /** On the phone: what the code is for. @param {string} code @param {(screen: Screen) => unknown} agree @param {() => unknown} leave */

@@ -6,6 +6,8 @@ import { ANSWER_WITHIN, Refusal } from './device.js';
 const root = document.documentElement;
 const BUILT_IN = (root.dataset.languages ?? '').split(' ');
 const RIGHT_TO_LEFT = ['ar', 'fa', 'he', 'ur'];
+/** How often the page looks whether a code on the screen still works, in milliseconds. */
+const LOOK_EVERY = 2_000;
 /** @type {Record<string, string>} */
 let words = {};
 /** The built-in texts that have been fetched, or are on their way, by language. @type {Map<string, Promise<Record<string, string>>>} */
@@ -103,7 +105,9 @@ export function show(title, ...parts) {
   view.replaceChildren(...h('div', {}, heading, ...parts).childNodes);
   if (!byId('message')) view.append(message());
   document.title = `${title} · ${byId('site').textContent}`;
-  /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus();
+  /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus({ preventScroll: true });
+  // The input may be far below the heading, and the last view may have been scrolled.
+  scrollTo(0, 0);
 }
 
 /** @type {(error: unknown) => unknown} */
@@ -142,8 +146,25 @@ function complain(error) {
 /** @param {string} label @param {() => unknown} action @param {'main' | 'quiet' | ''} [kind] */
 export function button(label, action, kind = '') {
   const element = h('button', { type: 'button', class: kind }, label);
-  element.onclick = () => act(action);
+  // The second click of a double click may land on a button of the next view.
+  element.onclick = ({ detail }) => detail > 1 || act(action);
   return element;
+}
+
+/** @param {HTMLInputElement} box @param {Part} text */
+export const tick = (box, text) => h('label', { class: 'tick' }, box, text);
+
+/**
+ * While a code is on the screen, asks `look` from time to time. That returns the view to show instead, or nothing.
+ * @param {Node} shown @param {() => Promise<(() => unknown) | false | undefined>} look
+ */
+export async function watch(shown, look) {
+  while (shown.isConnected) {
+    await new Promise((done) => setTimeout(done, LOOK_EVERY));
+    const next = shown.isConnected && !document.hidden && (await look());
+    // A running action may be the very one that has used the code.
+    if (next && shown.isConnected && !root.classList.contains('busy')) next();
+  }
 }
 
 /** @param {string} label @param {() => unknown} action @param {Part[]} parts */

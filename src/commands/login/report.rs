@@ -36,6 +36,7 @@ pub(crate) fn print_users(owners: &[UserView]) {
 
         let state = match active().count() {
             _ if user.is_disabled() => "disabled".to_owned(),
+            _ if devices.iter().any(|device| device.needs_review) => "to review".to_owned(),
             _ if can_move && cannot_move => "old key, cannot move".to_owned(),
             _ if can_move => "old key".to_owned(),
             _ if cannot_move => "cannot move".to_owned(),
@@ -137,8 +138,10 @@ pub(crate) fn print_user(
         for dta in &device.listed_by {
             println!("          blocked while D-TA {dta} lists it as revoked");
         }
-        if device.state == DeviceState::Active && device.after_revoked {
-            println!("          added by a revoked device: revoke it unless its owner knows it");
+        if device.needs_review {
+            println!(
+                "          added from a revoked device: revoke it, or `dta user keep` it if its owner knows it"
+            );
         }
     }
 }

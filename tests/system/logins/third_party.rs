@@ -56,6 +56,21 @@ fn the_page_tells_the_truth_after_a_wait_a_lost_answer_and_an_outage() {
 }
 
 #[test]
+fn wherever_an_enrolment_or_a_change_of_pin_is_cut_the_page_names_a_pin_that_works() {
+    in_a_browser(&LoginInstance::start(), "interruptions");
+}
+
+#[test]
+fn the_page_ends_a_stolen_device_in_one_act_and_keeps_two_people_apart() {
+    in_a_browser(&LoginInstance::start(), "theft");
+}
+
+#[test]
+fn the_console_ends_a_stolen_device_and_lists_those_that_need_review() {
+    at_the_console("review", |_| String::new());
+}
+
+#[test]
 fn the_page_helps_after_a_lost_token_and_offers_each_name_once() {
     let mut instance = LoginInstance::start();
     instance.configure("verifier", "mail_command = ['cat']");

@@ -2,10 +2,11 @@
 
 use base::degraded::DegradedLevel;
 use login::email::format_time;
-use login_server::verifier::degraded::ROLLED_BACK;
+use login_server::verifier::degraded::{DEVICES_UNREVIEWED, ROLLED_BACK};
 use login_server::verifier::{VerifierStatus, status_text};
 use maud::{Markup, html};
 
+use super::lineage::TO_REVIEW_PATH;
 use super::{BadgeColour, badge};
 
 pub(super) fn list(status: &VerifierStatus) -> Markup {
@@ -90,11 +91,16 @@ pub(super) fn list(status: &VerifierStatus) -> Markup {
         add("Degraded", colour, first_link(&report.message));
     }
 
+    let has_unreviewed = status
+        .degraded
+        .iter()
+        .any(|one| one.condition == DEVICES_UNREVIEWED);
     html! {
         @if let Some(effect) = effect_of_outage(status) {
             p.warn { (effect) " Tell the login service's operator." }
         }
         ul { @for row in rows { (row) } }
+        @if has_unreviewed { p { a href=(TO_REVIEW_PATH) { "Devices to review" } } }
         small {
             "The D-TAs are the key servers. They give each new device its key, and each device a permit for every day on which "
             "it may sign in. The login service fetches those permits some days ahead."

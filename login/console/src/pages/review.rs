@@ -134,14 +134,31 @@ pub(crate) fn for_help_desk_change(user_view: &UserView, change: &HelpDeskChange
             }
         }
         HelpDeskChange::EndAllSessions => format!("End all sessions of {name}."),
-        HelpDeskChange::Revoke { device, .. } => {
-            let known = (user_view.devices.iter()).find(|one| one.identity.to_string() == *device);
-            let device = known.map_or_else(|| device.clone(), device_name);
-            format!("Revoke the device {device} of {name}.")
+        HelpDeskChange::Revoke { device, lost, keep } => {
+            let line = match (lost, keep.is_empty()) {
+                (false, _) => "",
+                (true, true) => " The devices that were added from it end too.",
+                (true, false) => {
+                    " The devices that were added from it end too, except those that you have kept."
+                }
+            };
+            format!(
+                "Revoke the device {} of {name}.{line}",
+                name_by_id(user_view, device)
+            )
         }
+        HelpDeskChange::Keep(device) => format!(
+            "Keep the device {} of {name}.",
+            name_by_id(user_view, device)
+        ),
     };
 
     ActionReview::new(sentence, user_summary(user_view))
+}
+
+fn name_by_id(user_view: &UserView, id: &str) -> String {
+    let known = (user_view.devices.iter()).find(|one| one.identity.to_string() == id);
+    known.map_or_else(|| id.to_owned(), device_name)
 }
 
 pub(crate) fn for_user_change(

@@ -373,6 +373,11 @@ impl ConsoleMember<'_> {
         &self.user
     }
 
+    /// The device on which this member has typed the PIN.
+    pub(crate) fn device(&self) -> DeviceId {
+        self.device
+    }
+
     /// The group that lets this member into the console.
     pub(crate) fn group(&self) -> &str {
         self.group

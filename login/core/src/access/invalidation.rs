@@ -32,10 +32,7 @@ impl LoginContext<'_> {
         let identity = device.identity;
         self.store.save_device(device)?;
         self.store.drop_permits(identity)?;
-        self.store
-            .end_sessions(SessionSelector::OnDevice(user, identity))?;
-        self.store
-            .end_codes(CodeSelector::MadeBy(user, &InvitedBy::Device(identity)))?;
+        self.end_access_of_device(user, identity)?;
 
         // An attacker who has the device may have used the console. That does not apply to a device that was merely
         // replaced.
@@ -45,6 +42,14 @@ impl LoginContext<'_> {
             // A forgotten PIN is no reason to doubt every address that its owner has ever given.
             _ => self.end_invitations_by(&[user], |_| true),
         }
+    }
+
+    /// Ends a device's sessions, here and at their applications, and its tokens and codes.
+    pub(crate) fn end_access_of_device(&self, user: UserId, device: DeviceId) -> Result<()> {
+        self.store
+            .end_sessions(SessionSelector::OnDevice(user, device))?;
+        self.store
+            .end_codes(CodeSelector::MadeBy(user, &InvitedBy::Device(device)))
     }
 
     /// Ends all that a few users have or have made, except the devices.

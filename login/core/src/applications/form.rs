@@ -26,6 +26,14 @@ impl FormParams {
         Some(&self.0.get(name)?.as_ref()?.0)
     }
 
+    /// The values of the parameters whose names begin with `prefix`, sorted.
+    pub fn values_with_prefix(&self, prefix: &str) -> Vec<String> {
+        let names = self.0.keys().filter(|name| name.starts_with(prefix));
+        let mut values = Vec::from_iter(names.filter_map(|name| self.get_owned(name)));
+        values.sort();
+        values
+    }
+
     /// A required parameter. `missing` is the error's description if it is absent.
     pub(crate) fn required(&self, name: &str, missing: &'static str) -> Result<&str> {
         self.get(name)

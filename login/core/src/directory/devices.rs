@@ -1,9 +1,10 @@
 //! The devices as people and operators see them, and who added whom.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::device_reviews::unreviewed;
 use super::key_moves::moved_from_revoked;
 use crate::api::{DeviceName, DeviceView};
 use crate::ids::{DeviceId, UserId};
@@ -51,7 +52,7 @@ pub struct LoginStoreStatistics {
 impl LoginContext<'_> {
     /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
-        Ok(self.views(self.store.devices_of(&[user])?))
+        self.views(user, self.store.devices_of(&[user])?)
     }
 
     /// The next few users by name, each with their enrolled devices. Empty after the last.
@@ -75,7 +76,7 @@ impl LoginContext<'_> {
         )
     }
 
-    fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
+    pub(super) fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
         let ids = Vec::from_iter(users.iter().map(|user| user.id));
         let mut owned = HashMap::<_, Vec<_>>::new();
         for device in self.store.devices_of(&ids)? {
@@ -83,10 +84,10 @@ impl LoginContext<'_> {
         }
 
         let with_devices = |user: User| {
-            let devices = self.views(owned.remove(&user.id).unwrap_or_default());
-            (user, devices)
+            let devices = self.views(user.id, owned.remove(&user.id).unwrap_or_default())?;
+            Ok((user, devices))
         };
-        Ok(users.into_iter().map(with_devices).collect())
+        users.into_iter().map(with_devices).collect()
     }
 
     pub fn statistics(&self) -> Result<LoginStoreStatistics> {
@@ -131,7 +132,7 @@ impl LoginContext<'_> {
     }
 
     /// One user's devices, without those that have not finished enrolling.
-    fn views(&self, all: Vec<DeviceRecord>) -> Vec<DeviceView> {
+    fn views(&self, user: UserId, all: Vec<DeviceRecord>) -> Result<Vec<DeviceView>> {
         let kept = ancestors(
             &all,
             |_| true,
@@ -143,6 +144,11 @@ impl LoginContext<'_> {
             |one| one.effective_state() == DeviceState::Revoked,
         );
         let barred = moved_from_revoked(&all);
+        // Few users have such a device, so the others cost no query.
+        let doubted = match revoked.is_empty() {
+            true => HashSet::new(),
+            false => unreviewed(&all, &self.store.kept_devices(user)?),
+        };
 
         let current = self.current_masters();
         let previous = self.previous_master().map(|previous| previous.master.id);
@@ -155,6 +161,9 @@ impl LoginContext<'_> {
             },
             descends_from: kept.get(&device.identity).copied(),
             after_revoked: revoked.contains_key(&device.identity),
+            needs_review: doubted.contains(&device.identity)
+                && device.effective_state().is_shown_to_owner()
+                && !barred.contains(&device.identity),
             old_key: !current.contains(&device.master),
             cannot_move: !current.contains(&device.master) && previous != Some(device.master),
             moved: device
@@ -172,10 +181,8 @@ impl LoginContext<'_> {
             listed_by: device.listed_by,
         };
 
-        all.into_iter()
-            .filter(|device| device.last_login.is_some())
-            .map(view)
-            .collect()
+        let enrolled = all.into_iter().filter(|device| device.last_login.is_some());
+        Ok(enrolled.map(view).collect())
     }
 }
 

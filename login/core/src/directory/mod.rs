@@ -1,5 +1,6 @@
 //! Who the users are, and which devices they have.
 
+mod device_reviews;
 pub mod devices;
 mod distinguished_names;
 mod groups;
@@ -7,6 +8,7 @@ mod import_plan;
 pub mod imports;
 pub mod invitations;
 mod key_moves;
+pub mod lineage;
 pub mod provenance;
 pub(crate) mod revocations;
 pub mod roster;

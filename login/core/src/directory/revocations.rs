@@ -9,6 +9,7 @@ use sql::{TransactionAccess, TransactionEnd};
 
 use super::devices::ancestors;
 use super::key_moves::moved_from_revoked;
+use super::lineage::DeviceLineage;
 use crate::api::DeviceView;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, MasterId, UserId};
@@ -30,6 +31,15 @@ pub enum DeviceEndReason {
     Lost,
 }
 
+/// The devices that stay although they are in the line of a lost one.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SparedDevices<'a> {
+    /// The device on which the owner reports the loss. What was added from it stays too.
+    pub(crate) acting: Option<DeviceId>,
+    /// The devices that somebody has chosen to keep, without what was added from them.
+    pub(crate) kept: &'a [DeviceId],
+}
+
 /// Whether a D-TA's list of revocations is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevocationListExtent {
@@ -43,34 +53,85 @@ impl LoginContext<'_> {
     /// Each entry of `wanted` is a label or the start of an identity. An empty list means all devices, and also ends the
     /// enrolments that are under way.
     pub fn revoke(&self, user: &User, wanted: &[String], reason: DeviceEndReason) -> Result<()> {
+        self.revoke_except(user, wanted, reason, &[], None)
+    }
+
+    /// Like [`Self::revoke`], but spares the devices in `keep`, and the `acting` device with what was added from it.
+    pub fn revoke_except(
+        &self,
+        user: &User,
+        wanted: &[String],
+        reason: DeviceEndReason,
+        keep: &[String],
+        acting: Option<DeviceId>,
+    ) -> Result<()> {
         self.with_user_lock(user.id, |_| {
             let all = self.devices(user.id)?;
-            let find = |text: &String| {
-                let is_meant = |one: &&DeviceView| {
-                    (may_end(one) && one.label == *text)
-                        || (text.len() >= 4 && one.identity.to_string().starts_with(text))
-                };
-                match Vec::from_iter(all.iter().filter(is_meant))[..] {
-                    [one] => Ok(one),
-                    ref found => Err(Error::Mistake(format!(
-                        "{} of {} match {text:?}; `dta user show` lists their ids",
-                        pluralise(found.len(), "device"),
-                        user.name
-                    ))),
-                }
-            };
-
-            let chosen: Vec<_> = if wanted.is_empty() {
+            let chosen = if wanted.is_empty() {
                 self.withdraw_invitations(user.id)?;
-                all.iter().filter(|one| may_end(one)).collect()
+                all.iter()
+                    .filter(|one| may_end(one))
+                    .map(|one| one.identity)
+                    .collect()
             } else {
-                wanted.iter().map(find).collect::<Result<_>>()?
+                find_devices(user, &all, wanted)?
             };
 
-            chosen
-                .into_iter()
-                .try_for_each(|device| self.remove_or_revoke(device.identity, reason))
+            let kept = &find_devices(user, &all, keep)?;
+            if kept.iter().any(|one| chosen.contains(one)) {
+                return Err(Error::Mistake(
+                    "the same device cannot be both revoked and kept; name it only once".to_owned(),
+                ));
+            }
+            self.end_devices(user.id, &chosen, reason, SparedDevices { acting, kept })
         })
+    }
+
+    /// The one way in which a person, the console or an operator ends devices. A lost device takes its line with it.
+    ///
+    /// The caller holds the user's lock, so no device can join the line between its reading and its end.
+    pub(crate) fn end_devices(
+        &self,
+        user: UserId,
+        named: &[DeviceId],
+        reason: DeviceEndReason,
+        spared: SparedDevices<'_>,
+    ) -> Result<()> {
+        if reason == DeviceEndReason::Replaced {
+            return self.remove_or_revoke_all(named.to_vec(), reason);
+        }
+
+        let before = self.devices(user)?;
+        let lineage = DeviceLineage::new(&before);
+        let mut ending = HashSet::new();
+        for lost in named {
+            ending.extend(
+                lineage
+                    .line(*lost, spared.acting)
+                    .iter()
+                    .map(|one| one.identity),
+            );
+        }
+        ending.retain(|one| !spared.kept.contains(one));
+
+        // Revoking what a device was before a move would revoke that device too.
+        let mut records = self.store.devices_of(&[user])?;
+        for device in records.iter().rev() {
+            if let Some(earlier) = device.predecessor()
+                && device.last_login.is_some()
+                && !ending.contains(&device.identity)
+            {
+                ending.remove(&earlier);
+            }
+        }
+
+        // Removed devices are revoked too, since a restore could bring them back. They come last, because the user's
+        // quota at the D-TAs may not be enough for all.
+        records.retain(|one| ending.contains(&one.identity) && !named.contains(&one.identity));
+        records.sort_by_key(|one| one.state == DeviceState::Removed);
+        let others = records.iter().map(|one| one.identity);
+        self.remove_or_revoke_all(named.iter().copied().chain(others).collect(), reason)?;
+        self.keep_spared(user, &before)
     }
 
     /// Cleans up after a compromise of the portal. Revokes each device that the portal may have seen in that period,
@@ -104,6 +165,7 @@ impl LoginContext<'_> {
                     exposed.iter().try_for_each(|device| {
                         self.remove_or_revoke(*device, DeviceEndReason::Lost)
                     })?;
+                    self.keep_spared(user.id, &before)?;
                     let shown = before
                         .into_iter()
                         .filter(|device| exposed.contains(&device.identity));
@@ -451,6 +513,30 @@ impl LoginContext<'_> {
         });
         Ok(exposed.map(|device| device.identity).collect())
     }
+}
+
+/// The one device among `all` of the user's that each entry of `wanted` means, by its label or the start of its identity.
+pub(super) fn find_devices(
+    user: &User,
+    all: &[DeviceView],
+    wanted: &[String],
+) -> Result<Vec<DeviceId>> {
+    let mut chosen = Vec::new();
+    for text in wanted {
+        let found = Vec::from_iter(all.iter().filter(|one| {
+            (may_end(one) && one.label == *text)
+                || (text.len() >= 4 && one.identity.to_string().starts_with(text))
+        }));
+        let [one] = found[..] else {
+            return Err(Error::Mistake(format!(
+                "{} of {} match {text:?}; `dta user show` lists their ids",
+                pluralise(found.len(), "device"),
+                user.name
+            )));
+        };
+        chosen.push(one.identity);
+    }
+    Ok(chosen)
 }
 
 /// Whether revoking the device still changes something. A list can free a device again, so one that is only blocked

@@ -2,7 +2,8 @@
 //!
 //! A browser that is closed each night begins a new session each morning, and the applications keep the earlier ones. So
 //! people see one entry for each device and application, and ending it ends all of them. A terminal is another machine
-//! than the device that approved it, so it has an entry of its own while it has a token.
+//! than the device that approved it, so it has an entry of its own while it has a token. The other screens that a device has
+//! signed in to an application share one entry, beside that of the device itself.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::name_normalisation::shorten;
 use crate::records::{OAuthGrant, SessionlessApproval};
-use crate::store::SessionSelector;
+use crate::store::{CodeSelector, SessionSelector};
 use crate::{Error, LoginContext, Result, Seconds};
 
 /// What the store knows of a browser's session, or of a session at one application.
@@ -100,10 +101,16 @@ impl LoginContext<'_> {
         })
     }
 
-    /// Ends all of the user's sessions and tokens, also those with offline access. The devices stay.
+    /// Ends all of the user's sessions and tokens, also those with offline access, and the codes that their devices have
+    /// shown. The devices stay.
     pub fn end_all_sessions(&self, user: UserId) -> Result<()> {
         self.with_user_lock(user, |_| {
             self.store.end_sessions(SessionSelector::OfUsers(&[user]))?;
+            for code in self.store.single_uses_of(user)? {
+                if code.made_by.device().is_some() {
+                    self.store.end_codes(CodeSelector::One(&code))?;
+                }
+            }
             self.record_routine_event(LoginEventKind::AllSessionsEnded, user, None, None)
         })
     }
@@ -114,7 +121,11 @@ impl LoginContext<'_> {
             let asked = &grant.authorization;
             let is_meant = match named.kind {
                 SessionKind::Terminal => grant.sid == named.sid,
-                _ => grant.device == named.device && asked.flow() != AccessFlow::Terminal,
+                _ => {
+                    grant.device == named.device
+                        && asked.flow() != AccessFlow::Terminal
+                        && grant.sid.is_browser_session() == named.sid.is_browser_session()
+                }
             };
             if is_meant && asked.client == client {
                 self.store.end_grant(&grant.hash)?;
@@ -128,7 +139,12 @@ impl LoginContext<'_> {
         let mut entries = BTreeMap::<_, SessionListEntry>::new();
         for (id, activity) in self.session_activities(user)? {
             let terminal = (activity.kind == SessionKind::Terminal).then_some(activity.sid);
-            let place = (activity.device, activity.client.clone(), terminal);
+            let place = (
+                activity.device,
+                activity.client.clone(),
+                activity.sid.is_browser_session(),
+                terminal,
+            );
             entries.entry(place).or_default().insert(id, activity);
         }
         Ok(entries.into_values().collect())
@@ -142,7 +158,10 @@ impl LoginContext<'_> {
             activities.push(SessionActivity {
                 sid: app_session.sid,
                 client: Some(app_session.client),
-                kind: SessionKind::Application,
+                kind: match app_session.sid.is_browser_session() {
+                    true => SessionKind::Application,
+                    false => SessionKind::Screen,
+                },
                 device: app_session.device,
                 began: app_session.began,
                 last_used: app_session.expires - APP_SESSION_LIFETIME,

@@ -76,7 +76,12 @@ pub enum HelpDeskChange {
     Revoke {
         device: String,
         lost: bool,
+        /// The devices that stay although they are in its line.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        keep: Vec<String>,
     },
+    /// Ends the review of a device that descends from a revoked one.
+    Keep(String),
     /// Ends the session with this id.
     EndSession(String),
     EndAllSessions,
@@ -190,13 +195,24 @@ impl LoginContext<'_> {
                         self.attribute_address(member, &user)?;
                     }
                 }
-                HelpDeskChange::Revoke { device, lost } => {
+                HelpDeskChange::Revoke { device, lost, keep } => {
                     let reason = if *lost {
                         DeviceEndReason::Lost
                     } else {
                         DeviceEndReason::Replaced
                     };
-                    self.revoke(&user, std::slice::from_ref(device), reason)?
+                    let wanted = std::slice::from_ref(device);
+                    self.revoke_except(&user, wanted, reason, keep, Some(member.device()))?
+                }
+                HelpDeskChange::Keep(device) => {
+                    member.ensure_may_grant()?;
+                    if user.id == member.user().id {
+                        return Err(Error::Mistake(
+                            "only somebody else can keep a device of yours here; use the PIN page, or ask an operator"
+                                .to_owned(),
+                        ));
+                    }
+                    self.keep_devices(&user, std::slice::from_ref(device))?
                 }
             }
 

@@ -141,6 +141,11 @@ impl LoginContext<'_> {
         })
     }
 
+    /// Whether a screen's code still works, whether or not a phone has approved it.
+    pub fn is_screen_waiting(&self, code: &SecretText) -> Result<bool> {
+        Ok(crate::none_if_refused(self.find_screen(code))?.is_some())
+    }
+
     /// Drops the waiting screen, because the person has answered "Not me" or the screen has given up.
     pub fn decline_screen(&self, code: &SecretText) -> Result<()> {
         self.store

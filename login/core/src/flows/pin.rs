@@ -159,7 +159,7 @@ impl LoginContext<'_> {
             proof: finish.proof.map_or(KnowledgeProofStatus::Missing, |_| {
                 KnowledgeProofStatus::Checked
             }),
-            displaces: self.cookie_session(browser)?.map(|session| session.user),
+            displaces: self.displaced_user(browser)?,
         };
 
         // Without a valid proof of `x`, an attacker could test the PIN of a stolen token through a device of their own.

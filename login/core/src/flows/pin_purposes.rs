@@ -4,6 +4,7 @@ use super::authorize::SignInEvidence;
 use super::pin::LoginInProgress;
 use crate::access::{AccessFlow, RecognisedDevice};
 use crate::api::{AdmissionCheckRequest, AdmissionPurpose, PinPurpose};
+use crate::directory::revocations::SparedDevices;
 use crate::ids::{DeviceId, UserId};
 use crate::records::CodePurpose;
 use crate::{BrowserCookies, DeviceEndReason, LoginContext, LoginRefusal, Result, SuccessfulLogin};
@@ -47,6 +48,14 @@ impl LoginContext<'_> {
                         .all(|one| own.iter().any(|device| device.identity == *one)),
                 )
             }
+            PinPurpose::Keep { .. } => {
+                // Otherwise an attacker's device could vouch for itself, or for another of the attacker's.
+                let own = self.devices(login.user)?;
+                unless(
+                    own.iter()
+                        .all(|one| one.identity != login.identity || !one.needs_review),
+                )
+            }
             // Only a device under the previous master key has a key to move to.
             PinPurpose::Move => unless(login.master != self.settings.master.id),
             PinPurpose::Renew => unless(!self.was_renewed(login.identity)?),
@@ -79,6 +88,7 @@ impl LoginContext<'_> {
             PinPurpose::SignIn { request } => {
                 let (cookie, session) = self.begin_session(&who, browser)?;
                 success.session = Some(cookie);
+                success.last_sign_in = Some(self.last_sign_in_cookie(&who));
                 let Some(request) = request else {
                     return Ok(());
                 };
@@ -100,7 +110,11 @@ impl LoginContext<'_> {
                 accepted.url = Some(self.invitation_url(&code, who.user()));
                 accepted.code = Some(code);
             }
-            PinPurpose::Remove { devices, lost } => {
+            PinPurpose::Remove {
+                devices,
+                lost,
+                keep,
+            } => {
                 let reason = match lost {
                     true => DeviceEndReason::ReportedLost,
                     false => DeviceEndReason::Replaced,
@@ -108,10 +122,17 @@ impl LoginContext<'_> {
 
                 // After a move, the page removes the device that this one was. That must not end this one too.
                 let earlier = self.predecessors(who.device())?;
-                let mut gone = devices.iter().filter(|one| *lost || !earlier.contains(one));
-                gone.try_for_each(|one| self.remove_or_revoke(*one, reason))?;
+                let mut gone = devices.clone();
+                gone.retain(|one| *lost || !earlier.contains(one));
+
+                let spared = SparedDevices {
+                    acting: Some(who.device().identity),
+                    kept: keep,
+                };
+                self.end_devices(who.user().id, &gone, reason, spared)?;
                 success.devices_changed = true;
             }
+            PinPurpose::Keep { device } => self.keep(who.user().id, &[*device])?,
             PinPurpose::Move | PinPurpose::Renew => {
                 accepted.code = Some(who.issue_enrolment_code(CodePurpose::Move)?)
             }

@@ -3,13 +3,16 @@
 //! After some time it *runs out*: it gets nobody in any more, and the sweep deletes its row. But applications may still
 //! have its tokens. So the cookie goes on naming it, a logout still ends it, and the next PIN continues it.
 
+use std::collections::BTreeMap;
+
 use crate::access::{RecognisedDevice, UserLock};
 use crate::api::{AccountView, SessionView};
 use crate::ids::{DeviceId, SessionId, UserId};
-use crate::records::{BrowserSession, User};
+use crate::lineage::DeviceLineage;
+use crate::records::{BrowserSession, CodePurpose, User};
 use crate::secrets::MacLabel;
 use crate::store::SessionSelector;
-use crate::{Error, LoginContext, LoginRefusal, Result, Seconds, SecretText};
+use crate::{Error, LoginContext, LoginRefusal, Result, Seconds, SecretText, none_if_refused};
 
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +21,16 @@ pub struct BrowserCookies {
     /// each.
     pub marks: Vec<SecretText>,
     pub session: Option<SecretText>,
+    /// Says who signed in last. It grants nothing, and outlasts the browser's restart, as an application's cookie may.
+    pub last_sign_in: Option<SecretText>,
+}
+
+/// What [`BrowserCookies::last_sign_in`] says.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct LastSignIn {
+    user: UserId,
+    device: DeviceId,
+    at: Seconds,
 }
 
 /// A session that has not ended, though it may have run out.
@@ -42,13 +55,43 @@ impl LoginContext<'_> {
             return Ok(None);
         };
 
-        let mut devices = self.devices(user.id)?;
-        devices.retain(|device| device.state.is_shown_to_owner());
-        Ok(Some(AccountView {
+        let all = self.devices(user.id)?;
+        let lineage = DeviceLineage::new(&all);
+        let mut account = AccountView {
             name: user.name,
             device: session.device,
-            devices,
-        }))
+            devices: Vec::new(),
+            ending_with: BTreeMap::new(),
+            added_from: BTreeMap::new(),
+        };
+
+        for device in all.iter().filter(|one| one.state.is_shown_to_owner()) {
+            let others = lineage.ending_with(device.identity, Some(session.device));
+            let others = others.iter().map(|one| one.identity).collect();
+            account.ending_with.insert(device.identity, others);
+            if let Some(parent) = lineage.parent(device) {
+                account
+                    .added_from
+                    .insert(device.identity, parent.label.clone());
+            }
+            account.devices.push(device.clone());
+        }
+        Ok(Some(account))
+    }
+
+    /// Refuses if somebody other than `user` is signed in at this browser, as after a sign-in in another tab.
+    pub fn ensure_no_other_user(&self, browser: &BrowserCookies, user: UserId) -> Result<()> {
+        match self.cookie_session(browser)? {
+            Some(session) if session.user != user => Err(LoginRefusal::OtherUser.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `code` is a one-time password of this browser's user that still works.
+    pub fn is_password_open(&self, browser: &BrowserCookies, code: &SecretText) -> Result<bool> {
+        let (user, _) = self.session(browser)?.ok_or(LoginRefusal::SignedOut)?;
+        let open = none_if_refused(self.validate_code(code, CodePurpose::Password))?;
+        Ok(open.is_some_and(|open| open.user.id == user.id))
     }
 
     /// Where the user of this browser is signed in.
@@ -120,7 +163,7 @@ impl LoginContext<'_> {
             return Ok(None);
         };
         let found = self.check_device(&self.settings.master, session.device, session.user);
-        Ok(crate::none_if_refused(found)?.map(|(user, _)| (user, session)))
+        Ok(none_if_refused(found)?.map(|(user, _)| (user, session)))
     }
 
     /// Runs `work` on the browser's session, with its user's lock. `None` if there is none that gets its user in.
@@ -141,7 +184,7 @@ impl LoginContext<'_> {
                 return Ok(None);
             };
             let who = locked.recognise_with_facts(&self.settings.master, facts);
-            crate::none_if_refused(who)?.map_or(Ok(None), |who| work(who, &session))
+            none_if_refused(who)?.map_or(Ok(None), |who| work(who, &session))
         })
     }
 
@@ -152,7 +195,19 @@ impl LoginContext<'_> {
         who: &RecognisedDevice<'_, '_>,
         browser: &BrowserCookies,
     ) -> Result<(SecretText, SessionId)> {
-        match self.cookie_session(browser)? {
+        let before = self.cookie_session(browser)?;
+
+        // A closed browser forgets its session's cookie, and may keep those of the applications. Later sessions stay,
+        // or a copy of the cookie could end them for ever.
+        if let Some(LastSignIn { user, device, at }) = self.last_sign_in(browser)
+            && device != who.device().identity
+            && before.is_none_or(|session| session.user == user)
+        {
+            self.store
+                .end_sessions(SessionSelector::InBrowser(user, device, at + 1))?;
+        }
+
+        match before {
             Some(before) if before.device == who.device().identity => {
                 who.issue_session(Some(before.sid))
             }
@@ -162,6 +217,33 @@ impl LoginContext<'_> {
             }
             None => who.issue_session(None),
         }
+    }
+
+    /// The user whom another's sign-in at this browser signs out.
+    pub(crate) fn displaced_user(&self, browser: &BrowserCookies) -> Result<Option<UserId>> {
+        let signed_in = self.cookie_session(browser)?.map(|session| session.user);
+        Ok(signed_in.or_else(|| Some(self.last_sign_in(browser)?.user)))
+    }
+
+    /// The value of [`BrowserCookies::last_sign_in`] for a sign-in at this moment.
+    pub(crate) fn last_sign_in_cookie(&self, who: &RecognisedDevice<'_, '_>) -> SecretText {
+        let last = LastSignIn {
+            user: who.user().id,
+            device: who.device().identity,
+            at: self.now,
+        };
+        SecretText(
+            self.settings
+                .key
+                .pack(MacLabel::LastSignIn, &last, Seconds::MAX),
+        )
+    }
+
+    fn last_sign_in(&self, browser: &BrowserCookies) -> Option<LastSignIn> {
+        let packed = &browser.last_sign_in.as_ref()?.0;
+        self.settings
+            .key
+            .unpack(MacLabel::LastSignIn, packed, self.now)
     }
 
     pub(crate) fn extend_idle_timeout(&self, session: &BrowserSession) -> Result<()> {

@@ -11,6 +11,7 @@ use crate::access::{RecognisedDevice, UserLock};
 use crate::api::PinAcceptedResponse;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, UserId};
+use crate::lineage::DeviceLineage;
 use crate::records::{DeviceRecord, DeviceState};
 use crate::settings::LoginMasterKey;
 use crate::store::{PinAttemptRefund, RefundGuard};
@@ -61,6 +62,8 @@ pub struct SuccessfulLogin {
     pub accepted: PinAcceptedResponse,
     /// The browser's new session.
     pub session: Option<SecretText>,
+    /// With a session, the new value of [`crate::BrowserCookies::last_sign_in`].
+    pub last_sign_in: Option<SecretText>,
     /// A device was added or removed, so the D-TAs and the outbox have work.
     pub devices_changed: bool,
 }
@@ -262,6 +265,9 @@ impl LoginContext<'_> {
 
         self.with_user_lock(user, |_| {
             self.record_event(kind, user, device, None)?;
+            if left == 0 {
+                self.end_access_of_device(user, attempt.device)?;
+            }
             if attempt.proof == KnowledgeProofStatus::Missing && self.unproven_left(user)? == 0 {
                 self.record_event(LoginEventKind::UnprovenLimit, user, device, None)?;
             }
@@ -351,9 +357,14 @@ impl LoginContext<'_> {
         if has_notices || device.last_login.is_none() {
             let notices = self.store.take_notices(device.identity)?;
             if !notices.is_empty() {
-                let mut devices = self.devices(user.id)?;
-                devices.retain(|other| notices.contains(&other.identity));
-                success.accepted.new_devices = devices;
+                let all = self.devices(user.id)?;
+                let lineage = DeviceLineage::new(&all);
+                for other in all.iter().filter(|other| notices.contains(&other.identity)) {
+                    success.accepted.new_devices.push(other.clone());
+                    if lineage.is_change_of_pin(other) {
+                        success.accepted.changed_pins.push(other.identity);
+                    }
+                }
             }
         }
 

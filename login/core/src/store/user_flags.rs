@@ -4,13 +4,14 @@
 //! |---|---|
 //! | `invited:SUB` | that no import invites the user again: one has mailed them, or an operator has withdrawn their invitation. After a withdrawal, only staff can have one emailed |
 //! | `disabled:SUB` | when the help desk disabled the user, if nobody else has wanted them disabled since |
+//! | `kept:SUB` | which devices were kept although they descend from a revoked one |
 //!
 //! Earlier releases carry these rows along without reading them. A further column in `user` would fail their MAC check.
 
 use super::columns::ToColumn;
 use super::{LoginStore, placeholders};
 use crate::ids::UserId;
-use crate::records::InstanceValue;
+use crate::records::{InstanceValue, KeptDevices};
 use crate::{Result, Seconds};
 
 /// The contents of a row `invited:SUB`, as JSON.
@@ -63,6 +64,21 @@ impl LoginStore<'_> {
     /// This is one statement, so pass only a few users at a time.
     pub(crate) fn forget_disabled_by_help_desk(&self, users: &[UserId]) -> Result<()> {
         self.delete_user_flags("disabled", users)
+    }
+
+    pub(crate) fn kept_devices(&self, user: UserId) -> Result<KeptDevices> {
+        Ok(self
+            .instance_value(&format!("kept:{user}"))?
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn save_kept_devices(&self, user: UserId, kept: &KeptDevices) -> Result<()> {
+        self.debug_assert_locked(user);
+        self.put_instance_value(&format!("kept:{user}"), kept)
+    }
+
+    pub(super) fn forget_kept_devices(&self, user: UserId) -> Result<()> {
+        self.delete_user_flags("kept", &[user])
     }
 
     fn record_invited(&self, users: &[UserId], content: &str) -> Result<()> {

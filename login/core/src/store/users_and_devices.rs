@@ -261,6 +261,7 @@ impl LoginStore<'_> {
             self.run(&format!("DELETE FROM {table} WHERE user = ?1"), &[&user])?;
         }
         self.forget_given_address(user)?;
+        self.forget_kept_devices(user)?;
         self.run("DELETE FROM user WHERE id = ?1", &[&user])
     }
 
@@ -317,6 +318,13 @@ impl LoginStore<'_> {
         let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1 OR wrong_in_a_row > 0
                    UNION SELECT id FROM event JOIN user ON id = user WHERE at >= ?1";
         self.query_column(sql, &[&from])
+    }
+
+    /// The users who have had a device that was added from one that is now revoked or blocked.
+    pub(crate) fn users_with_revoked_parent(&self) -> Result<Vec<UserId>> {
+        let sql = "SELECT DISTINCT p.user FROM device p WHERE (p.state = 'revoked' OR p.listed_by != '[]')
+                   AND EXISTS (SELECT 1 FROM device c WHERE c.user = p.user AND c.added_by = p.identity)";
+        self.query_column(sql, &[])
     }
 
     pub(crate) fn save_device(&self, device: &DeviceRecord) -> Result<()> {

@@ -179,6 +179,7 @@ fn one_administrator_always_remains() {
     let revoke = HelpDeskChange::Revoke {
         device: "phone".to_owned(),
         lost: true,
+        keep: Vec::new(),
     };
     for change in [HelpDeskChange::Disable, revoke] {
         assert_error_contains(

@@ -341,9 +341,18 @@ impl LoginFixture {
     }
 
     pub(super) fn claim_as(&self, user: UserId, code: &SecretText) -> Result<TestPhone> {
+        self.claim_with_label(user, code, "phone")
+    }
+
+    pub(super) fn claim_with_label(
+        &self,
+        user: UserId,
+        code: &SecretText,
+        label: &str,
+    ) -> Result<TestPhone> {
         let key = new_key();
         let name = DeviceName::new(user, key.public_key().as_ref().to_vec());
-        self.login().enrol(code, &name, "phone")?;
+        self.login().enrol(code, &name, label)?;
         let point = IdentityPoint::hash(Suite::Ro, &name.identity());
         Ok(TestPhone {
             token: DeviceToken::extract(

@@ -157,6 +157,7 @@ fn the_help_desk_changes_neither_its_members_nor_a_protected_group() {
     let revoke = HelpDeskChange::Revoke {
         device: "phone".to_owned(),
         lost: true,
+        keep: Vec::new(),
     };
     for (name, group, why) in [
         ("ada", "admins", "protected group admins"),

@@ -70,6 +70,7 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
     let remove = PinPurpose::Remove {
         devices: vec![phone.name.id()],
         lost: false,
+        keep: Vec::new(),
     };
     assert_refusal(
         fixture.type_pin(&bob, RIGHT_PIN, remove.clone()),

@@ -180,6 +180,7 @@ fn removing_a_device_by_its_identity_before_its_moves_removes_what_it_has_become
     let own_past = PinPurpose::Remove {
         devices,
         lost: false,
+        keep: Vec::new(),
     };
     fixture.type_pin(&third, RIGHT_PIN, own_past).unwrap();
     fixture.sign_in(&third);

@@ -45,4 +45,5 @@ mod rosters;
 mod scopes;
 mod sessions;
 mod simulated_month;
+mod stolen_devices;
 mod wrong_clock;

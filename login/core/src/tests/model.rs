@@ -42,6 +42,8 @@ pub(super) struct ModelDevice {
     pub(super) is_locked: bool,
     pub(super) is_listed: bool,
     pub(super) has_old_key: bool,
+    /// The device from which it was added.
+    pub(super) parent: Option<usize>,
     /// What it was before its move.
     pub(super) before: Option<usize>,
     pub(super) wrong_in_a_row: usize,
@@ -101,15 +103,17 @@ impl AccessModel {
 
     pub(super) fn may_log_in(&self, number: usize) -> bool {
         let device = &self.devices[number];
+        let has_a_key = !device.has_old_key || Some(self.now) < self.old_key_until;
+        self.is_shown(number) && !device.is_locked && has_a_key && self.is_enabled(device.user)
+    }
+
+    /// Whether the device's owner sees it in the list.
+    fn is_shown(&self, number: usize) -> bool {
         let is_barred = |one: usize| {
             self.devices[one].is_listed || self.devices[one].state == ModelDeviceState::Revoked
         };
-        let has_a_key = !device.has_old_key || Some(self.now) < self.old_key_until;
-        device.state == ModelDeviceState::Active
-            && !device.is_locked
+        self.devices[number].state == ModelDeviceState::Active
             && !self.past_of(number).any(is_barred)
-            && has_a_key
-            && self.is_enabled(device.user)
     }
 
     pub(super) fn is_enabled(&self, user: usize) -> bool {
@@ -253,8 +257,44 @@ impl AccessModel {
         }
     }
 
-    /// Revokes a lost device, with its predecessors and successors.
-    pub(super) fn revoke_device(&mut self, number: usize) {
+    /// Revokes a lost device with its line. All devices here have the same label.
+    pub(super) fn revoke_line(&mut self, lost: usize, acting: Option<usize>) {
+        let ancestors = std::iter::successors(Some(lost), |one| self.devices[*one].parent);
+        let mut line =
+            Vec::from_iter(ancestors.filter(|one| {
+                self.heir(*one) == self.heir(lost) || !self.is_shown(self.heir(*one))
+            }));
+        for one in 0..self.devices.len() {
+            if Some(self.heir(one)) != acting
+                && line.iter().any(|member| self.is_child(one, *member))
+            {
+                line.push(one);
+            }
+        }
+
+        let moved = (0..self.devices.len()).filter(|one| {
+            !line.contains(one) && self.devices[*one].state != ModelDeviceState::Gone
+        });
+        let past_of_others = Vec::from_iter(moved.flat_map(|one| self.past_of(one)));
+        line.retain(|one| *one == lost || !past_of_others.contains(one));
+        line.into_iter().for_each(|one| self.revoke_device(one));
+    }
+
+    /// The device itself while it is shown, and otherwise the heir of the last device that it added.
+    fn heir(&self, number: usize) -> usize {
+        match (0..self.devices.len()).rfind(|one| self.is_child(*one, number)) {
+            Some(child) if !self.is_shown(number) => self.heir(child),
+            _ => number,
+        }
+    }
+
+    fn is_child(&self, number: usize, parent: usize) -> bool {
+        let device = &self.devices[number];
+        device.parent == Some(parent) && device.state != ModelDeviceState::Gone
+    }
+
+    /// Revokes one device, with what it was before a move and has become by one.
+    fn revoke_device(&mut self, number: usize) {
         let device = &mut self.devices[number];
         if matches!(
             device.state,
@@ -338,13 +378,16 @@ impl AccessModel {
         self.end_cookies(|_| true);
     }
 
+    pub(super) fn end_access_of(&mut self, device: usize) {
+        self.end_cookies(|session| session.device == device);
+        self.end_grants(|grant| grant.device == Some(device));
+    }
+
     fn end_device(&mut self, number: usize) {
         let device = self.devices[number].clone();
         let may_have_a_thief = device.is_listed || device.state != ModelDeviceState::Removed;
-        self.end_cookies(|session| session.device == number);
-        self.end_grants(|grant| {
-            grant.device == Some(number) || (may_have_a_thief && grant.member == Some(device.user))
-        });
+        self.end_access_of(number);
+        self.end_grants(|grant| may_have_a_thief && grant.member == Some(device.user));
     }
 
     /// The device, and what it was before each move.

@@ -24,6 +24,7 @@ fn a_user_spends_ten_revocations_a_month_and_can_still_block_every_device() {
                 PinPurpose::Remove {
                     devices: vec![lost.name.id()],
                     lost: true,
+                    keep: Vec::new(),
                 },
             )
             .unwrap();

@@ -323,8 +323,8 @@ struct ModelComparison {
     credentials: Vec<HeldCredential>,
     /// The tokens of services, each with its application and its end.
     services: Vec<(Value, usize, Seconds)>,
-    /// With the device, the number of the try, and whether its PIN is right.
-    counted: Vec<(CountedPinAnswer, usize, usize, bool)>,
+    /// With the device, the number of the try, whether its PIN is right, and whether it was the device's last.
+    counted: Vec<(CountedPinAnswer, usize, usize, bool, bool)>,
     backup: Option<(Vec<u8>, AccessModel)>,
     other_verifier: Option<(LoginDatabase, tempfile::TempDir)>,
     numbers: std::ops::RangeFrom<usize>,
@@ -567,7 +567,7 @@ impl ModelComparison {
                     .revoke(&user, &[name.id().to_string()], ending)
                     .unwrap();
                 match lost {
-                    true => self.model.revoke_device(device),
+                    true => self.model.revoke_line(device, None),
                     false => self.model.remove_device(device),
                 }
             }
@@ -986,13 +986,16 @@ impl ModelComparison {
             self.model.grants[number].has_ended = true;
         } else if has_ended {
             // The entry stands for all that this device has at the application, except its terminals and its password.
+            // The screens that it has signed in have one entry, and its own browser has another.
             let others = self
                 .credentials
                 .iter()
                 .filter(|other| !matches!(other.kind, HeldCredentialKind::Password(_)));
             for other in others {
                 let grant = &mut self.model.grants[other.grant];
-                grant.has_ended |= (grant.device, grant.app) == (device, app) && !grant.is_terminal;
+                grant.has_ended |= (grant.device, grant.app) == (device, app)
+                    && !grant.is_terminal
+                    && grant.session.is_some() == session.is_some();
             }
         } else {
             assert!(
@@ -1114,6 +1117,7 @@ impl ModelComparison {
         self.model.grants[grant].has_ended = true;
         self.model.devices.push(model::ModelDevice {
             user,
+            parent: self.model.grants[grant].device,
             ..model::ModelDevice::default()
         });
         self.phones.push(phone);
@@ -1142,14 +1146,18 @@ impl ModelComparison {
         let removed = self.world.type_pin(
             &self.phones[at],
             RIGHT_PIN,
-            PinPurpose::Remove { devices, lost },
+            PinPurpose::Remove {
+                devices,
+                lost,
+                keep: Vec::new(),
+            },
         );
         let mut past = std::iter::successors(self.model.devices[at].before, |one| {
             self.model.devices[*one].before
         });
         let is_own_past = past.any(|one| one == device);
         match self.typed(at, removed, true) {
-            Some(_) if lost => self.model.revoke_device(device),
+            Some(_) if lost => self.model.revoke_line(device, Some(at)),
             Some(_) if !is_own_past => self.model.remove_device(device),
             _ => {}
         }
@@ -1312,14 +1320,18 @@ impl ModelComparison {
         let counted = expect(counted, self.model.attempts_left(device) > 0)?;
         let receipt = self.numbers.next()?;
         self.model.count_attempt(device, receipt);
-        self.counted.push((counted, device, receipt, is_right));
+        let is_last = self.model.devices[device].is_locked;
+        self.counted
+            .push((counted, device, receipt, is_right, is_last));
         Some(())
     }
 
     fn conclude(&mut self, number: usize) {
-        let (counted, device, receipt, is_right) = self.counted.remove(number);
+        let (counted, device, receipt, is_right, is_last) = self.counted.remove(number);
         if is_right {
             self.model.refund(device, receipt);
+        } else if is_last {
+            self.model.end_access_of(device);
         }
         expect(
             self.world.conclude(counted),

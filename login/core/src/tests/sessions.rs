@@ -1,7 +1,8 @@
 //! The list of where a user is signed in. `random_scenarios` tests what ends with each entry.
 
-use super::fixture::{assert_error_contains, assert_refusal};
+use super::fixture::{RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal};
 use super::flow_helpers::{app, full_instance, new_browser, text};
+use crate::api::PinPurpose;
 use crate::api::SessionKind::{Application, Browser, Screen, Terminal};
 use crate::help_desk::HelpDeskChange;
 use crate::{DAY, HOUR, LoginRefusal, MINUTE};
@@ -223,4 +224,113 @@ fn one_action_ends_all_of_a_persons_sessions_and_nobody_elses() {
             .unwrap();
     }
     assert_eq!(fixture.count_events("all-sessions-ended"), 2);
+}
+
+#[test]
+fn a_screen_and_the_phone_that_signed_it_in_have_an_entry_each() {
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
+    let kim = phone.name.user();
+    let code = fixture
+        .approve_a_screen(&phone, "wiki")
+        .unwrap()
+        .code(&fixture.login());
+    let screen = fixture
+        .login()
+        .exchange_code_as("wiki", &code.unwrap())
+        .unwrap();
+    fixture.advance_clock(MINUTE);
+    let own = fixture.tokens(&fixture.sign_in(&phone), "wiki", "openid");
+
+    let login = fixture.login();
+    let mut listed = login.sessions(kim).unwrap();
+    listed.retain(|one| one.kind != Browser);
+    assert_eq!(
+        Vec::from_iter(listed.iter().map(|one| one.kind)),
+        [Application, Screen]
+    );
+
+    login.end_one_session(kim, &listed[1].id).unwrap();
+    assert_error_contains(login.claims_for(&screen), "invalid_token");
+    login.claims_for(&own).unwrap();
+}
+
+#[test]
+fn signing_out_everywhere_withdraws_the_codes_of_devices_and_leaves_an_invitation() {
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
+    let invitation = fixture.invite("kim");
+    let made = fixture.type_pin(&phone, RIGHT_PIN, PinPurpose::AddDevice);
+    let code = made.unwrap().accepted.code.unwrap();
+    let password = fixture.password(&phone, "shop").unwrap();
+    let browser = fixture.sign_in(&phone);
+    assert!(
+        fixture
+            .login()
+            .is_password_open(&browser, &password)
+            .unwrap()
+    );
+
+    fixture.login().end_own_session(&browser, "all").unwrap();
+    assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
+    let browser = fixture.sign_in(&phone);
+    assert!(
+        !fixture
+            .login()
+            .is_password_open(&browser, &password)
+            .unwrap()
+    );
+    fixture.claim(&invitation).unwrap();
+}
+
+#[test]
+fn a_lock_ends_the_devices_sessions_and_tells_its_applications() {
+    let fixture = full_instance();
+    let phone = fixture.enrol_user("kim", &[]);
+    fixture.tokens(&fixture.sign_in(&phone), "shop", "openid offline_access");
+    for is_locked in [false, false, true] {
+        assert!(fixture.type_pin(&phone, 1, SIGN_IN).is_err());
+        let left = fixture.login().sessions(phone.name.user()).unwrap();
+        assert_eq!(left.is_empty(), is_locked);
+    }
+    assert!(
+        fixture
+            .login()
+            .next_logout(app("shop", &fixture))
+            .unwrap()
+            .is_some()
+    );
+}
+
+#[test]
+fn the_next_persons_sign_in_ends_the_sessions_from_before_the_browser_was_closed() {
+    let fixture = full_instance();
+    let [dora, emil] = ["dora", "emil"].map(|name| fixture.enrol_user(name, &[]));
+    let signed_in = fixture.type_pin(&dora, RIGHT_PIN, SIGN_IN).unwrap();
+    let mut browser = new_browser();
+    (browser.session, browser.last_sign_in) = (signed_in.session, signed_in.last_sign_in);
+    let tokens = fixture.tokens(&browser, "shop", "openid");
+
+    // The lasting cookie is no session, and Dora's own return ends nothing.
+    browser.session = browser.last_sign_in.clone();
+    assert!(fixture.login().account(&browser).unwrap().is_none());
+    browser.session = None;
+    fixture.sign_in_at(&mut browser.clone(), &dora).unwrap();
+    fixture.login().claims_for(&tokens).unwrap();
+
+    fixture.advance_clock(1);
+    let later = fixture.sign_in(&dora);
+    fixture.sign_in_at(&mut browser, &emil).unwrap();
+    let login = fixture.login();
+    assert_error_contains(login.claims_for(&tokens), "invalid_token");
+    assert!(login.next_logout(app("shop", &fixture)).unwrap().is_some());
+    assert!(login.account(&later).unwrap().is_some());
+
+    assert_refusal(
+        login.ensure_no_other_user(&browser, dora.name.user()),
+        LoginRefusal::OtherUser,
+    );
+    login
+        .ensure_no_other_user(&browser, emil.name.user())
+        .unwrap();
 }

@@ -54,6 +54,7 @@ pub static PAGE_ASSETS: LazyLock<BTreeMap<String, PageAsset>> = LazyLock::new(||
     web!("wrapping.js", JAVASCRIPT);
     web!("phone.js", JAVASCRIPT);
     web!("sessions.js", JAVASCRIPT);
+    web!("device-list.js", JAVASCRIPT);
     // Applications take a copy. The page does not load it.
     web!("form.js", JAVASCRIPT);
     web!("page.css", "text/css; charset=utf-8");

@@ -200,6 +200,13 @@ async fn api(call: &ForwardedPortalRequest) -> Result<BufferedResponse> {
 
     let context = &call.context;
     let browser = call.browser();
+
+    // A tab names the user whose account it shows. That is a query because an earlier release ignores it.
+    if let Some(user) = call.query().get("user") {
+        let user = user.parse().map_err(|_| LoginRefusal::Malformed)?;
+        context.decide(|login| login.ensure_no_other_user(&browser, user))?;
+    }
+
     let answer = match path {
         "/api/context" => match page_context(call) {
             Err(Error::Refused(LoginRefusal::StaleRequest)) => return stale_request(call),
@@ -258,6 +265,14 @@ async fn api(call: &ForwardedPortalRequest) -> Result<BufferedResponse> {
             let InvitationLookupRequest { code } = call.json()?;
             context.decide(|login| login.decline_screen(&code))?;
             json!({})
+        }
+        "/api/phone-status" => {
+            let InvitationLookupRequest { code } = call.json()?;
+            json!({ "works": context.decide(|login| login.is_screen_waiting(&code))? })
+        }
+        "/api/password-status" => {
+            let InvitationLookupRequest { code } = call.json()?;
+            json!({ "works": context.decide(|login| login.is_password_open(&browser, &code))? })
         }
         "/api/confirm" => {
             let ConfirmDigitsBody {
@@ -406,6 +421,10 @@ async fn finish(
     let reply = json_reply(200, &answer);
     let reply = match &finished.session {
         Some(session) => call.set_cookie(reply, SESSION_COOKIE, Some(session)),
+        None => reply,
+    };
+    let reply = match &finished.last_sign_in {
+        Some(value) => call.remember_sign_in(reply, value),
         None => reply,
     };
     Ok(call.mark_as_enrolled(reply))

@@ -20,6 +20,9 @@ use super::{database, status_text};
 /// health's reason while a rollback stops the sign-ins.
 pub const ROLLED_BACK: &str = "rolled-back";
 
+/// The console links this condition to the list of those devices.
+pub const DEVICES_UNREVIEWED: &str = "devices-unreviewed";
+
 /// A protection of the login service that has failed.
 #[derive(Debug)]
 pub enum VerifierCondition {
@@ -48,6 +51,10 @@ pub enum VerifierCondition {
     SettingsNotEnforced,
     ApplicationsNotSaved {
         reason: String,
+    },
+    /// So many users have a device that descends from a revoked one, and that nobody has decided to keep.
+    DevicesUnreviewed {
+        users: usize,
     },
     LogoutsFailing {
         apps: Vec<String>,
@@ -132,6 +139,16 @@ impl VerifierCondition {
                      the applications: {reason}"
                 ),
                 "check that `state_dir` is writable, and that its disk has free space; the verifier keeps trying".into(),
+            ),
+            Self::DevicesUnreviewed { users } => (
+                DEVICES_UNREVIEWED,
+                format!(
+                    "a device that was added from a revoked one may be an attacker's, and can still sign in for {}",
+                    pluralise(*users, "user")
+                ),
+                "`dta user list` marks them with `to review`; ask each owner, and then run `dta user keep` or \
+                 `dta user revoke` for the device"
+                    .into(),
             ),
             Self::LogoutsFailing { apps } => (
                 "logouts-failing",
@@ -321,6 +338,10 @@ fn conditions_in_database(login: &LoginContext<'_>) -> login::Result<Vec<Verifie
     let dtas = login.skipped_dtas()?;
     if !dtas.is_empty() {
         found.push(VerifierCondition::RevocationListsSkipped { dtas });
+    }
+    let users = login.users_to_review()?.len();
+    if users > 0 {
+        found.push(VerifierCondition::DevicesUnreviewed { users });
     }
     let apps = login.apps_with_failing_logouts()?;
     if !apps.is_empty() {

@@ -20,6 +20,8 @@ pub(super) const MARK_COOKIE_PREFIX: &str = "dta-browser-";
 const CACHE_CLEARED_COOKIE: &str = "dta-cleared";
 /// Says that the browser has had a device. It outlasts the storage that Safari deletes.
 const ENROLLED_COOKIE: &str = "dta-enrolled";
+/// Says who signed in last, so that the next person's sign-in can end their sessions after a restart of the browser.
+const LAST_SIGN_IN_COOKIE: &str = "dta-last";
 /// 400 days, the most that browsers allow.
 const MAX_COOKIE_AGE: &str = "Max-Age=34560000";
 const MAX_MARKS: usize = 32;
@@ -70,6 +72,7 @@ impl ForwardedPortalRequest {
                 .take(MAX_MARKS)
                 .collect(),
             session: named(|name| name == SESSION_COOKIE).next(),
+            last_sign_in: named(|name| name == LAST_SIGN_IN_COOKIE).next(),
         }
     }
 
@@ -87,6 +90,15 @@ impl ForwardedPortalRequest {
             SET_COOKIE,
             &format!("{prefix}{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}"),
         )
+    }
+
+    pub(super) fn remember_sign_in(
+        &self,
+        reply: BufferedResponse,
+        value: &SecretText,
+    ) -> BufferedResponse {
+        let lasting = SecretText(format!("{}; {MAX_COOKIE_AGE}", value.0));
+        self.set_cookie(reply, LAST_SIGN_IN_COOKIE, Some(&lasting))
     }
 
     /// The cookie has no secret and grants nothing. The page reads it, and deletes it with its last device, so it is not

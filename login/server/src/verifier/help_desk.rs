@@ -47,6 +47,7 @@ pub enum HelpDeskRequest {
         filter: Option<UserFilter>,
     },
     Show(String),
+    ToReview,
     Events {
         name: Option<String>,
         most: u32,
@@ -183,6 +184,7 @@ async fn execute(
             filter,
             most: limit.min(MAX_ROWS.into()),
         },
+        HelpDeskRequest::ToReview => operator::LoginOperatorRequest::ToReview,
         HelpDeskRequest::Show(name) => operator::LoginOperatorRequest::Show(name),
         HelpDeskRequest::Events {
             name,

@@ -108,7 +108,17 @@ pub enum LoginOperatorRequest {
         name: String,
         devices: Vec<String>,
         lost: bool,
+        /// The devices that stay although they are in the line of a lost one.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        keep: Vec<String>,
     },
+    /// Ends the review of devices that descend from a revoked one.
+    Keep {
+        name: String,
+        devices: Vec<String>,
+    },
+    /// The users who have a device that needs review.
+    ToReview,
     EndSession {
         name: String,
         id: String,
@@ -460,6 +470,7 @@ pub(super) async fn execute(
             name,
             devices,
             lost,
+            keep,
         } => {
             let reason = if lost {
                 DeviceEndReason::Lost
@@ -467,10 +478,19 @@ pub(super) async fn execute(
                 DeviceEndReason::Replaced
             };
             change_user(context, &name, |login, user| {
-                login.revoke(user, &devices, reason)
+                login.revoke_except(user, &devices, reason, &keep, None)
             })?;
             context.send_pending_revocations().await?;
             change_user(context, &name, |_, _| Ok(()))?
+        }
+        LoginOperatorRequest::Keep { name, devices } => {
+            change_user(context, &name, |login, user| {
+                login.keep_devices(user, &devices)
+            })?
+        }
+        LoginOperatorRequest::ToReview => {
+            let found = context.run_blocking(|login| login.users_to_review())?;
+            LoginOperatorResponse::Owners(found.into_iter().map(UserView::from).collect())
         }
         LoginOperatorRequest::EndSession { name, id } => {
             change_user(context, &name, |login, user| {
