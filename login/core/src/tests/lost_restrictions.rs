@@ -5,6 +5,7 @@ use std::fs;
 use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, TestPhone, assert_refusal};
 use crate::app_registry::AppChange;
 use crate::cluster_members::VerifierDetails;
+use crate::settings::RegisteredApp;
 use crate::{
     BackupTrust, DatabaseStartupState, DeviceEndReason, LoginContext, LoginDatabase, LoginRefusal,
     NewerRestrictions,
@@ -25,7 +26,13 @@ const REVOKE: Change = |fixture, phone| end_devices(fixture, phone, DeviceEndRea
 const REPLACE: Change = |fixture, phone| end_devices(fixture, phone, DeviceEndReason::Replaced);
 const REMOVE_APP: Change = |fixture, _| {
     let login = fixture.login();
-    let mut known = login.known_apps(&fixture.settings.apps);
+    let wiki = RegisteredApp {
+        id: "wiki".to_owned(),
+        public: true,
+        redirect: vec!["https://wiki.example/back".to_owned()],
+        ..RegisteredApp::default()
+    };
+    let mut known = login.known_apps(&[wiki]);
     login.sync_apps(&mut known, AppChange::None).unwrap();
     let reload = AppChange::Reload {
         tables: &[],
@@ -48,6 +55,12 @@ fn end_devices(fixture: &LoginFixture, phone: &TestPhone, reason: DeviceEndReaso
     let login = fixture.login();
     let user = login.store.user(phone.name.user()).unwrap();
     login.revoke(&user, &[], reason).unwrap();
+}
+
+fn roll_back(fixture: &LoginFixture, dump: &[u8]) {
+    // SQLite would replay its log over the older file, and lose nothing.
+    fixture.database().truncate_wal().unwrap();
+    fixture.load_dump(dump);
 }
 
 /// Whether the open alarm halts. `None` if there is no alarm.
@@ -86,7 +99,7 @@ fn a_rollback_halts_the_sign_ins_only_if_it_has_lost_a_restriction() {
         let old = fixture.dump();
         change(&fixture, &phone);
 
-        fixture.load_dump(&old);
+        roll_back(&fixture, &old);
         assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
         assert_eq!(halts(&fixture), Some(expected), "{case}");
         fixture.restart().unwrap();
@@ -103,7 +116,7 @@ fn an_anchor_of_an_earlier_release_rules_no_restriction_out() {
     let phone = fixture.enrol_user("ann", &["admins"]);
     let old = fixture.dump();
     GO_ON(&fixture, &phone);
-    fixture.load_dump(&old);
+    roll_back(&fixture, &old);
 
     fixture.store = None;
     let anchor = fs::read(fixture.path("login.anchor")).unwrap();
