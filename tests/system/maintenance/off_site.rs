@@ -201,6 +201,10 @@ fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
         .ok();
     }
 
+    let linked = east.sh(&format!("ln -s $PWD {COPY}/link; dta backup"));
+    assert_output_contains(linked.failed(4), "link is a link");
+    east.sh(&format!("rm {COPY}/link")).ok();
+
     east.sh(&format!(
         "truncate -s -1 $(ls {FOLDER}/*.backup | tail -n 1)"
     ))

@@ -321,12 +321,13 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     let key = "--recovery-key ../second-key";
     let newest = |ending: &str| format!("$(ls copy/*.{ending} | tail -n 1)");
     for (name, damage, flags, code, printed) in [
+        ("east", "true".to_owned(), "", 5, "no HSM could be asked"),
         (
             "east",
             "true".to_owned(),
-            "",
+            "--without-hsm",
             0,
-            "This folder can be restored",
+            "This folder is intact",
         ),
         ("login", "true".to_owned(), key, 0, "with 1 user."),
         ("login", "true".to_owned(), "", 2, "pass --recovery-key"),
@@ -361,7 +362,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         (
             "east",
             "rm -r copy/*.config copy/l*".to_owned(),
-            "",
+            "--without-hsm",
             0,
             "needs `dta setup` first",
         ),
