@@ -11,7 +11,7 @@ use test_support::full_disk::FullDisk;
 
 use super::holders::{DESTROY_OLD_SHARES, Holders, M, PEOPLE, key_flags, names};
 use super::invariant::RestoreInputs;
-use super::machine::{Machine, log, printed, run, sh};
+use super::machine::{Machine, log, printed, run, sh, succeeded};
 use super::steps::{Luck, Operation, Step};
 use crate::common::process::{CommandOutput, free_port};
 use crate::instances::guided_setup::WAITING;
@@ -250,33 +250,42 @@ impl History {
             &[],
         )
         .ok();
-        let add = format!(
-            "customer add {name} --key keys/{name}.pub --key-file {:?} --ca-file {:?}",
-            self.top.join(format!("keys/{name}.key")),
-            self.live.root.join("etc/dta/east/ca.pem"),
-        );
-        let output = self.run_with(&add, luck);
+        let output = self.run_with(&format!("customer add {name} --key keys/{name}.pub"), luck);
 
         if output.code == 0 {
-            fs::write(self.top.join(format!("keys/{name}.toml")), &output.stdout).unwrap();
             let _proxy = self.live.start_proxy();
-            let share = self.fetch_server_share(&name);
-            // The kill may have hit the authority just after its reply.
-            if share.code == 0 || luck == Luck::Good {
-                self.model.server_shares.insert(name, share.ok());
+            match self.fetch_server_share(&self.live, &name) {
+                Ok(share) => drop(self.model.server_shares.insert(name, share)),
+                // The kill may have hit the authority just after its reply.
+                Err(why) => assert!(matches!(luck, Luck::KillAt(_)), "{why}"),
             }
         }
         output
     }
 
-    /// The customer forgets the log that it has seen, as it would accept the new log of a restored D-TA.
-    pub(super) fn fetch_server_share(&self, customer: &str) -> CommandOutput {
+    /// The customer takes the node keys that the operator sends after a change of HSMs, and accepts a new log.
+    pub(super) fn fetch_server_share(
+        &self,
+        machine: &Machine,
+        customer: &str,
+    ) -> Result<String, String> {
+        let shown = succeeded(machine.dta(&format!("customer show {customer} --json")))?;
+        let shown: Value = serde_json::from_str(&shown).unwrap();
+        let head = format!(
+            "key_file = '{customer}.key'\n[[dta]]\nca_file = '../live/etc/dta/east/ca.pem'\n"
+        );
+        let config = shown["customer_toml"]
+            .as_str()
+            .unwrap()
+            .replacen("[[dta]]\n", &head, 1);
+        fs::write(self.top.join("keys/customer.toml"), config).unwrap();
         sh(&self.top, "rm -rf state keys/seen").ok();
-        run(
+
+        succeeded(run(
             &self.top,
-            &format!("request server-share --config keys/{customer}.toml --raw"),
+            "request server-share --config keys/customer.toml --raw",
             &[],
-        )
+        ))
     }
 
     fn reshare(&mut self, flags: &str, luck: Luck) -> CommandOutput {
@@ -304,9 +313,11 @@ impl History {
             &format!("--remove {leaver} --add keys/{newcomer}.holder.pub"),
             luck,
         );
+        // The last status may be older than this command, if the authority was killed.
+        let holders = self.live.status()["set"]["holders"].to_string();
         assert!(
-            output.code != 0 || !names(&self.status["set"]).contains(&&*leaver),
-            "the removal of {leaver} has reported success, but {leaver} is still a holder"
+            output.code != 0 || !holders.contains(&format!("{leaver:?}")),
+            "the removal of {leaver} has reported success, but the holders are {holders}"
         );
         output
     }

@@ -8,7 +8,7 @@ use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
 use serde_json::Value;
 
-use super::machine::{Machine, log, run, sh};
+use super::machine::{Machine, log, run, sh, succeeded};
 use crate::common::{PASSPHRASE, write_private};
 
 /// At any time, three of them are holders, and `M` of those unlock.
@@ -141,10 +141,7 @@ impl Holders {
         }
 
         for flags in &flags[..M] {
-            let output = machine.dta(&format!("unlock --yes --no-wait {flags}"));
-            if output.code != 0 {
-                return Err(output.stderr);
-            }
+            succeeded(machine.dta(&format!("unlock --yes --no-wait {flags}")))?;
         }
         Ok(())
     }

@@ -69,9 +69,9 @@ impl History {
 
         let _proxy = restored.start_proxy();
         for customer in &self.model.copied {
-            let issued = self.fetch_server_share(customer);
+            let issued = self.fetch_server_share(&restored, customer);
             assert!(
-                issued.stdout == self.model.server_shares[customer],
+                issued.as_ref() == Ok(&self.model.server_shares[customer]),
                 "the master key of {customer} was reported as copied, but is lost: {issued:?}"
             );
         }

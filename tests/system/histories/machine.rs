@@ -190,6 +190,14 @@ pub(super) fn last_commands(top: &Path) -> String {
     .stdout
 }
 
+/// The output of a command that has succeeded, or else its error.
+pub(super) fn succeeded(output: CommandOutput) -> Result<String, String> {
+    match output.code {
+        0 => Ok(output.stdout),
+        _ => Err(output.stderr),
+    }
+}
+
 /// All that a command has printed, without its line breaks.
 pub(super) fn printed(output: &CommandOutput) -> String {
     let words = output

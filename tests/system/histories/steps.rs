@@ -78,16 +78,17 @@ impl StepGenerator {
     }
 
     fn reshare(&mut self) {
-        let opening = self.pick_reshare();
-        match self.below(6) {
-            0 => self.run(opening),
-            _ => self.push(opening),
-        }
-        self.steps.push(Step::Answer);
-
+        // An earlier attempt may still be open, with or without answers.
         if self.below(4) == 0 {
+            let place = self.below(3);
+            self.run(Operation::ReplaceHolder(place));
+            self.steps.push(Step::Answer);
             self.react();
         }
+
+        let opening = self.pick_reshare();
+        self.push(opening);
+        self.steps.push(Step::Answer);
         self.run(Operation::Reshare);
     }
 
@@ -104,11 +105,11 @@ impl StepGenerator {
     /// Runs a command, more often than not with bad luck. The operator then tries a few things, and repairs the fault.
     fn run(&mut self, operation: Operation) {
         let (writes, off_site_writes) = operation.writes();
-        let (luck, repair) = match self.below(10) {
-            0..=2 => return self.push(operation),
-            3..=5 => (Luck::KillAt(1 + self.below(writes)), Some(Step::Restart)),
-            6 | 7 => (Luck::FullAt(1 + self.below(off_site_writes)), None),
-            8 => (Luck::FailedSync, Some(Step::Restart)),
+        let (luck, repair) = match self.below(11) {
+            0 | 1 => return self.push(operation),
+            2..=4 => (Luck::KillAt(1 + self.below(writes)), Some(Step::Restart)),
+            5 | 6 => (Luck::FullAt(1 + self.below(off_site_writes)), None),
+            7 | 8 => (Luck::FailedSync, Some(Step::Restart)),
             _ => {
                 self.steps.push(Step::Unmount);
                 (Luck::Good, Some(Step::Mount))
@@ -127,14 +128,14 @@ impl StepGenerator {
 
     /// What an operator may try after a surprise.
     fn react(&mut self) {
-        match self.below(8) {
-            0 | 1 => self.push(Operation::Cancel),
-            2..=4 => {
+        match self.below(9) {
+            0..=2 => self.push(Operation::Cancel),
+            3..=5 => {
                 let operation = self.pick_reshare();
                 self.push(operation);
             }
-            5 => self.push(Operation::Backup),
-            6 => self.push(Operation::AddCustomer),
+            6 => self.push(Operation::Backup),
+            7 => self.push(Operation::AddCustomer),
             _ => self.steps.push(Step::Restart),
         }
     }
@@ -160,9 +161,10 @@ impl Operation {
     /// after the last one never comes.
     fn writes(self) -> (usize, usize) {
         match self {
-            Self::AddCustomer | Self::Cancel | Self::ReplaceHolder(_) => (40, 1),
-            Self::Backup => (120, 20),
-            Self::Reshare | Self::AddHsm | Self::RemoveHsm => (150, 40),
+            Self::AddCustomer | Self::Cancel | Self::ReplaceHolder(_) => (20, 1),
+            Self::Backup | Self::AddHsm => (100, 16),
+            Self::Reshare => (270, 22),
+            Self::RemoveHsm => (340, 30),
         }
     }
 }
