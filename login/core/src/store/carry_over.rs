@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{LoginStore, NewLoginEvent};
 use crate::events::LoginEventKind;
 use crate::records::{DeviceRecord, DeviceState, User};
+use crate::user_changes::UserChanges;
 use crate::{Result, Seconds};
 
 /// What the events of a carried restriction record as their origin.
@@ -56,10 +57,9 @@ impl LoginStore<'_> {
                     continue;
                 };
 
-                let mut events = self.restrict_user(user, &newer, now)?;
-                events.extend(self.restrict_devices(user, &newer.devices)?);
-                if !events.is_empty() {
-                    self.insert_events(&events, now, ORIGIN)?;
+                let has_changed = self.restrict_user(user, &newer, now)?;
+                let has_lost_devices = self.restrict_devices(user, &newer.devices, now)?;
+                if has_changed || has_lost_devices {
                     carried.users.push(user.name.clone());
                 }
             }
@@ -76,13 +76,8 @@ impl LoginStore<'_> {
         })
     }
 
-    /// Returns the events for what it has changed.
-    fn restrict_user(
-        &self,
-        old: &User,
-        newer: &NewerUser,
-        now: Seconds,
-    ) -> Result<Vec<NewLoginEvent<'static>>> {
+    /// Returns whether the user's row has changed.
+    fn restrict_user(&self, old: &User, newer: &NewerUser, now: Seconds) -> Result<bool> {
         if newer.is_withdrawn {
             self.record_withdrawn(old.id)?;
         }
@@ -98,28 +93,32 @@ impl LoginStore<'_> {
             (user.disabled_at, user.unlisted_at) = (Some(now), None);
         }
         if user == *old {
-            return Ok(Vec::new());
+            return Ok(false);
         }
 
         self.save_user(&user)?;
         self.end_tenures(&[user.id])?;
-        let mut kinds = Vec::new();
+
+        let event = |kind| NewLoginEvent::for_user(kind, user.id, None, None);
+        let changes = UserChanges::between(old, &user);
+        let detail = old.changes_to(&user).join(", ");
+        let mut events = Vec::new();
         if user.groups != old.groups {
-            kinds.push(LoginEventKind::UserChanged);
+            events.push(NewLoginEvent {
+                detail: Some(&detail),
+                changes: Some(&changes),
+                ..event(LoginEventKind::UserChanged)
+            });
         }
         if user.disabled_at != old.disabled_at {
-            kinds.push(LoginEventKind::UserDisabled);
+            events.push(event(LoginEventKind::UserDisabled));
         }
-        let event = |kind| NewLoginEvent::for_user(kind, user.id, None, None);
-        Ok(kinds.into_iter().map(event).collect())
+        self.insert_events(&events, now, ORIGIN)?;
+        Ok(true)
     }
 
-    /// Returns the events for the devices that it has ended.
-    fn restrict_devices(
-        &self,
-        user: &User,
-        newer: &[DeviceRecord],
-    ) -> Result<Vec<NewLoginEvent<'static>>> {
+    /// Returns whether it has ended a device.
+    fn restrict_devices(&self, user: &User, newer: &[DeviceRecord], now: Seconds) -> Result<bool> {
         let mut events = Vec::new();
         for mut device in self.devices_of(&[user.id])? {
             let Some(newer) = newer.iter().find(|one| one.identity == device.identity) else {
@@ -145,6 +144,7 @@ impl LoginStore<'_> {
             let identity = Some(device.identity);
             events.push(NewLoginEvent::for_user(kind, user.id, identity, None));
         }
-        Ok(events)
+        self.insert_events(&events, now, ORIGIN)?;
+        Ok(!events.is_empty())
     }
 }

@@ -245,6 +245,13 @@ fn a_restore_keeps_the_restrictions_of_the_database_that_it_replaces() {
     }
     let groups = |name| fixture.login().require_user(name).unwrap().groups.join(" ");
     assert_eq!(["ann", "busy"].map(groups), ["", "admins"]);
+    let event = fixture
+        .login()
+        .events(Some(demoted.name.user()), 1)
+        .unwrap()
+        .remove(0);
+    assert_eq!([event.what, event.address], ["user-changed", "restore"]);
+    assert!(event.detail.unwrap().contains("admins"));
     assert!(!fixture.login().invite_by_email("uninvited", None).unwrap());
 
     (fixture.restore_with(&night, BackupTrust::Macs, NewerRestrictions::Discard)).unwrap();
