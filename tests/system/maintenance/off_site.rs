@@ -262,10 +262,12 @@ fn a_restore_below_another_root_never_writes_to_the_off_site_backup() {
     east.lose();
 
     let (mut practice, restore) = restoring::replacement(&world, "practice", "east");
+    let first = practice.sh(&restore);
     assert_output_contains(
-        practice.sh(&restore).failed(WAITING),
-        "copy-backup.disabled",
+        &first.stdout,
+        "copy-backup is restored as copy-backup.disabled",
     );
+    first.failed(WAITING);
     practice.start();
     practice
         .sh(&format!("{restore}; dta backup; diff -r ../before {COPY}"))
