@@ -490,7 +490,11 @@ mod tests {
         let mut changed = approve(&plan, &people[1]);
         changed.approval.time = "2026-11-21T18:48:00Z".parse().unwrap();
         let mut stranger = good.clone();
-        stranger.approval.sign_key = TestHolder::named("x").public().sign_key;
+        let other_x = TestHolder::named("x");
+        stranger.approval.sign_key = other_x.public().sign_key;
+        stranger.signature = other_x
+            .key
+            .sign(APPROVAL_PURPOSE, &stranger.approval.signed_bytes());
         let error = VerifiedApprovals::check(
             &plan,
             from(&[&good, &elsewhere, &changed, &stranger, &good]),

@@ -786,7 +786,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     customer.pin_again(&all, "");
     let mut terminal = at_a_terminal("--new");
     terminal
-        .expect("The current threshold is 2")
+        .expect("threshold is 2.")
         .answer("Threshold, 2 to 3: ", "2");
     assert_eq!(terminal.end().code, 6);
     let words = customer.propose_split("--new");
