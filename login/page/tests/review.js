@@ -18,7 +18,7 @@ await addDevice(phone, 'Thief');
 
 const hana = await member('hana', 'desk');
 await hana.goto(`${DESK}/user?name=kim`);
-await hana.getByRole('link', { name: /^Revoke: Phone/ }).click();
+await hana.getByRole('link', { name: /^Revoke: “Phone”/ }).click();
 await examine(hana, 'console-line', 'these devices are revoked too');
 await hana.getByLabel('Keep “Tablet”').check();
 await click(hana, 'Revoke permanently');
@@ -43,7 +43,7 @@ await click(hana, 'Devices to review');
 await examine(hana, 'console-to-review', 'from “Tablet”');
 await hana.getByRole('link', { name: 'kim' }).first().click();
 await examine(hana, 'console-keep', 'Revoke it unless its owner has it');
-await click(hana, 'Keep: One');
+await hana.getByRole('button', { name: /^Keep: .?One/ }).click();
 await sees(hana, 'was kept');
 
 await laptop.reload();

@@ -8,8 +8,8 @@ use maud::{Markup, html};
 use server_support::http::BufferedResponse;
 
 use super::{
-    BadgeColour, PageContext, badge, hidden, hidden_user_fields, inviter_label, short_id, table,
-    user_link,
+    BadgeColour, PageContext, badge, device_name, hidden, hidden_user_fields, inviter_label,
+    short_id, table, user_link,
 };
 
 pub(crate) const TO_REVIEW_PATH: &str = "/to-review";
@@ -45,7 +45,7 @@ impl PageContext<'_> {
         let fields = html! {
             (hidden_user_fields(&user_view.user))
             (hidden("device", &device.identity.to_string()))
-            button aria-label={ "Keep: " (device.label) } { "Keep" }
+            button aria-label={ "Keep: " (device_name(device)) } { "Keep" }
         };
         html! {
             @if device.needs_review {

@@ -90,7 +90,8 @@ fn nothing_that_a_person_sees_or_receives_grows_in_a_month() {
         terminal = login.request_refresh("shop", &terminal, "").unwrap();
         login.sweep().unwrap();
 
-        // Kim was told of her device, and the two others were invited. She sees a browser, a terminal and two applications.
+        // Kim was told of her device, and the two others were invited. She sees a browser, a terminal, two applications
+        // and the screens of one.
         let seen = [
             ("mails", mails),
             ("news", news),
@@ -110,7 +111,7 @@ fn nothing_that_a_person_sees_or_receives_grows_in_a_month() {
         let expected = [
             ("mails", 3),
             ("news", 0),
-            ("sessions", 4),
+            ("sessions", 5),
             ("devices", 1),
             ("users", 3),
         ];
