@@ -284,8 +284,8 @@ impl Controller {
             | OperatorOp::DrillShare { .. }
             | OperatorOp::DrillClose {}
             | OperatorOp::DrillRecord { .. }) => self.drill(&mut controller, op),
-            OperatorOp::OffSiteCheck {} => self
-                .check_off_site_backup(&controller.state)
+            OperatorOp::OffSiteCheck { max_age } => self
+                .check_off_site_backup(&controller.state, max_age.map(Duration::from_secs))
                 .map(OperatorReplyBody::from),
             OperatorOp::SealKeysRetire {
                 without_off_site_backup,

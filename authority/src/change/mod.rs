@@ -8,7 +8,7 @@
 mod approval;
 mod commit;
 mod hsms;
-mod off_site_backup;
+pub(crate) mod off_site_backup;
 pub(crate) mod pending_destruction;
 pub(crate) mod plan_tracker;
 mod reshare;

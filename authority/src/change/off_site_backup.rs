@@ -22,7 +22,7 @@ use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::{HsmTokenError, with_remedy};
 
 /// In the state directory: the hash of the manifest whose retired keys need not wait for an off-site backup.
-const WAIVER_FILE: &str = "off-site-waiver";
+pub const WAIVER_FILE: &str = "off-site-waiver";
 /// How long a copy counts as proof that the next one will work. It leaves time to record a copy by hand.
 const PROOF_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
@@ -77,7 +77,7 @@ impl Controller {
     ) -> Result<KeyRetention, Problem> {
         let retention = match is_waived {
             true => KeyRetention::Waived,
-            false => self.prove_off_site_backup(state)?,
+            false => self.prove_off_site_backup(state, None)?,
         };
 
         // A waiver that an earlier, failed attempt has stored must not serve this one.
@@ -85,23 +85,35 @@ impl Controller {
         Ok(retention)
     }
 
-    /// Answers whether [`Controller::admit_key_retirement`] would pass without a waiver.
-    pub(crate) fn check_off_site_backup(&self, state: &StateDir) -> Result<StatusReport, Problem> {
-        let proved = self.prove_off_site_backup(state);
+    /// Answers whether [`Controller::admit_key_retirement`] would pass without a waiver. With `max_age`, it also takes
+    /// a copy that is younger than that.
+    pub(crate) fn check_off_site_backup(
+        &self,
+        state: &StateDir,
+        max_age: Option<Duration>,
+    ) -> Result<StatusReport, Problem> {
+        let proved = self.prove_off_site_backup(state, max_age);
         self.shared.status.request_off_site_copy(proved.is_err());
         proved.map(|_| self.shared.status.report())
     }
 
-    fn prove_off_site_backup(&self, state: &StateDir) -> Result<KeyRetention, Problem> {
+    fn prove_off_site_backup(
+        &self,
+        state: &StateDir,
+        max_age: Option<Duration>,
+    ) -> Result<KeyRetention, Problem> {
+        let lifetime = max_age.unwrap_or(PROOF_LIFETIME).min(PROOF_LIFETIME);
         let detail = match OffSiteCopy::of(state) {
-            OffSiteCopy::Current { age } if age < PROOF_LIFETIME => {
+            OffSiteCopy::Current { age } if age < lifetime => {
                 return Ok(KeyRetention::UntilOffSite);
             }
-            OffSiteCopy::Never if self.is_trial()? => return Ok(KeyRetention::Waived),
+            OffSiteCopy::Never if max_age.is_none() && self.is_trial()? => {
+                return Ok(KeyRetention::Waived);
+            }
             OffSiteCopy::Never => "this D-TA has no off-site backup",
             OffSiteCopy::Outdated => "the off-site backup does not include the latest change",
             OffSiteCopy::Current { .. } => {
-                "no off-site backup has been verified in the last 15 minutes"
+                "the last copy is too old to show that the off-site backup works"
             }
         };
 

@@ -20,6 +20,7 @@ pub static BACK_UP_OFF_SITE: OnceLock<fn(&Instance) -> Result<OffSiteCopier>> = 
 /// How long an operator without root waits for the timer's backup and its copy.
 const TIMER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const KEY_PENDING: &str = "the old seal key is pending destruction";
 
 /// Who makes an instance's off-site copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +73,7 @@ impl KeyRetirement {
             .clone()
             .filter(|_| is_left_on_own_hsm)
             .map(|reason| {
-                Error::new(ExitKind::Hsm, reason).remedy_is(
+                Error::new(ExitKind::Hsm, reason).context(KEY_PENDING).remedy_is(
                     "fix what `dta doctor` reports, and the unlocked authority destroys the key",
                 )
             });
@@ -90,6 +91,11 @@ impl OffSiteArgs {
     pub(super) fn release_kept_keys(self, socket: &OperatorSocketArgs) -> Result {
         if self.without_off_site_backup && !socket.status()?.owed.is_empty() {
             self.retire(socket)?;
+            print_diagnostic(
+                "warning: ",
+                "the seal keys that an earlier change has retired no longer wait for its off-site backup. Until that \
+                 backup works, losing this machine can lose every master secret.",
+            );
         }
         Ok(())
     }
@@ -97,7 +103,8 @@ impl OffSiteArgs {
     /// Proves that the off-site backup works and is current. Call it just before the commit.
     pub(super) fn clear_commit(self, socket: &OperatorSocketArgs) -> Result<CommitClearance> {
         // An authority of release 0.9.0 knows no waiver, and destroys the key at once.
-        let checked = socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck {})?;
+        let checked =
+            socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck { max_age: None })?;
         let keeps_keys = !checked.is_err_and(|problem| problem.kind() == ProblemType::Malformed);
         if self.without_off_site_backup {
             return Ok(CommitClearance {
@@ -155,14 +162,19 @@ impl OffSiteArgs {
         retired: &[DestroyedKey],
     ) -> Result<Vec<KeyPendingDestruction>> {
         let pending = socket.call::<StatusReport>(OperatorOp::Status {})?.owed;
-        if !retired.iter().any(|key| is_pending(key, &pending)) {
-            return Ok(pending);
-        }
+        let has_old_key = retired.iter().any(|key| is_pending(key, &pending));
 
+        // If the old key was lost before the change, the earlier backups are useless, and the copy is all the more urgent.
         if !self.without_off_site_backup {
-            copy_off_site(socket)?;
+            copy_off_site(socket).map_err(|error| match has_old_key {
+                true => error.context(KEY_PENDING),
+                false => error.context("only this machine has the new state"),
+            })?;
         }
-        Ok(self.retire(socket)?.owed)
+        match has_old_key {
+            true => Ok(self.retire(socket)?.owed),
+            false => Ok(pending),
+        }
     }
 
     fn retire(self, socket: &OperatorSocketArgs) -> Result<StatusReport> {
@@ -178,18 +190,21 @@ fn copy_off_site(socket: &OperatorSocketArgs) -> Result {
         Some((instance, back_up)) => back_up(&instance)?,
         None => OffSiteCopier::ThisCommand,
     };
-    let check = || socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck {});
-
-    let mut checked = check()?;
-    if copier == OffSiteCopier::Timer && checked.is_err() {
-        print_diagnostic("note: ", "waiting up to 5 minutes for the off-site backup.");
-        let deadline = Instant::now() + TIMER_TIMEOUT;
-        while checked.is_err() && Instant::now() < deadline {
-            std::thread::sleep(POLL_INTERVAL);
-            checked = check()?;
-        }
+    let check = |max_age| socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck { max_age });
+    if copier == OffSiteCopier::ThisCommand {
+        return check(None)?.map(drop).map_err(problem_error);
     }
-    checked.map(drop).map_err(problem_error)
+
+    // Only a copy that ends after this moment shows that the destination works now.
+    print_diagnostic("note: ", "waiting up to 5 minutes for the off-site backup.");
+    let began = Instant::now();
+    while let Err(problem) = check(Some(began.elapsed().as_secs()))? {
+        if began.elapsed() > TIMER_TIMEOUT {
+            return Err(problem_error(problem));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
 }
 
 /// Takes the log's record of a removed HSM's destruction off-site. That HSM can no longer prove who it is, so a machine

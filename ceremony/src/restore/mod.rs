@@ -170,7 +170,11 @@ impl<'a> RestoreRun<'a> {
         self.undone = self.check_anchor(chain, key)?;
         let reshared_spares = self.check_spare_anchors(chain)?;
         self.check_node_key(node)?;
-        done(steps::token(&key.token_label, &key.hsm));
+        done(steps::token(
+            &key.token_label,
+            &key.hsm,
+            self.undone.is_some(),
+        ));
         self.check_wrap(key)?;
         done(steps::seal_key(&key.key_label));
 

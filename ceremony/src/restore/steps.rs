@@ -23,7 +23,7 @@ pub(crate) fn sequence(in_backup: &Manifest) -> [CeremonyStep; COUNT] {
     [
         backup(&in_backup.authority, BLANK, node),
         directory(BLANK),
-        token(label, serial),
+        token(label, serial, false),
         seal_key(key),
         log_continued(BLANK),
         done(BLANK, BLANK),
@@ -43,10 +43,13 @@ pub(super) fn directory(directory: impl Display) -> CeremonyStep {
     CeremonyStep::new("directory", format!("{directory} is empty or new"))
 }
 
-pub(super) fn token(label: impl Display, serial: impl Display) -> CeremonyStep {
-    let line = format!(
-        "token {label}, serial {serial}, has this D-TA's node key, and records no ceremony after the backup"
-    );
+pub(super) fn token(label: impl Display, serial: impl Display, is_undoing: bool) -> CeremonyStep {
+    let later = match is_undoing {
+        true => "a later ceremony, which this restore undoes",
+        false => "no ceremony after the backup",
+    };
+    let line =
+        format!("token {label}, serial {serial}, has this D-TA's node key, and records {later}");
     CeremonyStep::new("token", line)
 }
 

@@ -7,7 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use base::Result;
-use base::error::{error_chain, failed};
+use base::error::{error_chain, failed, refused};
+use base::paths::shell_quote;
 use ceremony::change::off_site_backup::OffSiteCopier;
 use cli_support::operator_client::{ModifiedInstance, OperatorSocketArgs, modified_instance};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -17,7 +18,7 @@ use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
-use super::{add_set, create, find_instance_with_folder, is_current, off_site};
+use super::{add_set, create, find_instance_with_folder, is_current, off_site, program_flaw};
 use crate::restore::is_restore_using_folder;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
@@ -88,6 +89,16 @@ impl FolderAccess {
 pub fn back_up_off_site(instance: &Instance) -> Result<OffSiteCopier> {
     let kind = InstanceKind::Dta;
     let has_program = instance.etc(OFFSITE_BACKUP_COMMAND).exists();
+
+    // Such a program's exit code is good enough for a night's backup, but no key is destroyed on its word.
+    if let Some(flaw) = program_flaw(instance) {
+        let program = shell_quote(&instance.etc(OFFSITE_BACKUP_COMMAND));
+        let remedy = format!(
+            "run `rm {program}`. Then {}",
+            off_site::setup_remedy(instance)
+        );
+        return Err(refused(format!("{program} {flaw}")).remedy_is(remedy));
+    }
 
     match FolderAccess::of(instance) {
         FolderAccess::ByTimer(_) if has_program => return Ok(OffSiteCopier::Timer),

@@ -19,7 +19,7 @@ pub(super) const M: usize = 2;
 pub(super) const DESTROY_OLD_SHARES: &str = "the old shares no longer work";
 /// Its words for destroying the shares of a reshare that has not taken effect.
 const DESTROY_NEW_SHARES: [&str; 2] = [
-    "Holders who have a new share destroy it",
+    "Holders destroy only a share of epoch",
     "destroy any share that the earlier one gave them",
 ];
 

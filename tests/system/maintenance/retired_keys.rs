@@ -113,7 +113,7 @@ fn a_copy_by_hand_must_be_current_and_fresh() {
 
     east.sh(&format!("touch -d '20 minutes ago' {FOLDER}/last-copy"))
         .ok();
-    assert_output_contains(reshare(&east).failed(6), "in the last 15 minutes");
+    assert_output_contains(reshare(&east).failed(6), "the last copy is too old");
 
     east.sh("dta backup copied --root .; dta request new-key --out acme.key; dta customer add acme --key acme.pub")
         .ok();
@@ -262,9 +262,60 @@ fn a_removed_hsm_keeps_its_key_until_the_removal_is_off_site() {
     let refused = east
         .sh(&format!("echo '\"owed\"' >../broken-at; {remove}"))
         .failed(1);
-    assert_output_contains(refused, "an old seal key is pending destruction");
+    assert_output_contains(refused, "the old seal key is pending destruction");
     assert_epoch_and_old_keys(&east, 1, 1);
 
     east.sh(": >../broken-at; dta backup").ok();
     assert_epoch_and_old_keys(&east, 1, 0);
+}
+
+#[test]
+fn a_program_that_would_miss_a_missing_mount_stops_the_commit() {
+    let world = TestDeployment::new();
+    let east = copying_dta(&world);
+    east.sh(
+        "printf '#!/bin/sh\\nexec rsync -a \"$1\" %s\\n' $PWD/unmounted >etc/dta/east/copy-backup",
+    )
+    .ok();
+
+    assert_output_contains(
+        reshare(&east).failed(4),
+        "copies to a local path without checking it",
+    );
+    assert_epoch_and_old_keys(&east, 1, 0);
+}
+
+#[test]
+fn a_cancel_that_has_dealt_nothing_has_no_share_destroyed() {
+    let world = TestDeployment::new();
+    let east = copying_dta(&world);
+    break_copy_at(&east, 2);
+    reshare(&east).failed(1);
+
+    let elsewhere = "mkdir -p desk; cd desk; dta reshare --root ..";
+    let refused = east.sh(&format!("{elsewhere} --yes")).failed(6);
+    assert_output_contains(refused, "the last change is not off-site yet");
+    let cancelled = east.sh(&format!("{elsewhere} --cancel")).ok();
+    assert_output_contains(&cancelled, "the shares of epoch 2 stay valid");
+    assert!(!cancelled.contains("destroy"), "{cancelled}");
+}
+
+#[test]
+fn a_reshare_that_replaces_a_lost_seal_key_succeeds_only_off_site() {
+    let world = TestDeployment::new();
+    let east = copying_dta(&world);
+    east.sh(
+        "key=$(dta hsm list --json | jq -r '.hsms[0].key'); cd etc/dta/east; set -a; . ./hsm.env
+         pkcs11-tool --module $(grep ^module hsm.toml | cut -d'\"' -f2) --token-label dta-east --login --pin $(cat pin) \
+           --delete-object --type secrkey --label $key",
+    )
+    .ok();
+
+    break_copy_at(&east, 2);
+    assert_output_contains(
+        reshare(&east).failed(1),
+        "only this machine has the new state",
+    );
+    east.sh(": >../broken-at; dta reshare --root .").ok();
+    assert_output_contains(east.sh("dta audit show --log ../copy/log").ok(), "reshared");
 }

@@ -375,7 +375,7 @@ fn other_flags_or_another_directory_get_a_way_out() {
 
     assert_contains(
         said(&dta, "reshare --cancel", 0),
-        "the old shares are still valid",
+        "the shares of epoch 1 stay valid. Holders destroy only a share of epoch 2.",
     );
     let report = sh(
         &dta,

@@ -47,7 +47,7 @@ fn a_real_d_ta_without_an_off_site_backup_retires_a_key_only_under_a_waiver() {
     assert_no_commit(OperatorOp::ReshareCommit {
         without_off_site_backup,
     });
-    assert_no_commit(OperatorOp::OffSiteCheck {});
+    assert_no_commit(OperatorOp::OffSiteCheck { max_age: None });
     assert!(
         rig.controller()
             .shared

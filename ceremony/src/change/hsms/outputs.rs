@@ -73,10 +73,7 @@ pub(super) fn commit(
     }
     match retirement.failure {
         None => Ok(()),
-        Some(error) => {
-            Err(error
-                .context("the change is committed, but an old seal key is pending destruction"))
-        }
+        Some(error) => Err(error.context("the change is committed, but not finished")),
     }
 }
 
@@ -125,5 +122,5 @@ pub(super) fn finish(args: &HsmChangeArgs, off_site: OffSiteArgs) -> Result {
     }
 
     Err(Error::new(ExitKind::Hsm, finished.left.join("; "))
-        .remedy_is("bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
+        .remedy_is("if the key waits for the off-site backup, run `dta backup`. Otherwise bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

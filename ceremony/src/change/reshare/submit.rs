@@ -111,11 +111,11 @@ pub(super) fn print_result(
         return Ok(());
     };
     let remedy = format!(
-        "{}. Until `dta status` shows no `owed` line, the holders keep both their old and their new shares",
+        "{}. Until `dta doctor` passes, the holders keep both their old and their new shares",
         error.remedy().unwrap_or("see `dta doctor`")
     );
     Err(error
-        .context("the reshare is committed, but the old seal key is pending destruction")
+        .context("the reshare is committed, but not finished")
         .remedy_is(remedy))
 }
 

@@ -89,7 +89,11 @@ pub enum OperatorOp {
     ReshareAbort {},
     /// Checks that the off-site backup is current and fresh enough for a change that retires a seal key:
     /// [`StatusReport`](super::StatusReport).
-    OffSiteCheck {},
+    OffSiteCheck {
+        /// The copy must exist, and be less than this many seconds old.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        max_age: Option<u64>,
+    },
     /// Tries now to destroy the seal keys that are pending destruction: [`StatusReport`](super::StatusReport).
     SealKeysRetire {
         /// Destroy the retired seal keys without waiting for an off-site backup.

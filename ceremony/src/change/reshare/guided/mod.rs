@@ -440,6 +440,7 @@ impl GuidedReshare {
             .remedy_is(format!("run `{}` to finish it", self.command)));
         }
 
+        let has_dealt = was_open || self.files.request.exists();
         self.files.remove_request()?;
         let plan = self.files.set_plan_aside()?;
         if !was_open && plan.is_none() {
@@ -452,10 +453,15 @@ impl GuidedReshare {
         if is_json() {
             return print_json(&json!({ "cancelled": true, "plan": plan }));
         }
-        print_wrapped(
-            "",
-            "The reshare is cancelled, and the old shares are still valid. Holders who have a new share destroy it.",
-        );
+
+        // Holders may still have the shares of the epoch before, so "old" and "new" could mean the wrong ones.
+        let epoch = chain.current().unlock.epoch().number();
+        let mut outcome =
+            format!("The reshare is cancelled, and the shares of epoch {epoch} stay valid.");
+        if has_dealt {
+            outcome += &format!(" Holders destroy only a share of epoch {}.", epoch + 1);
+        }
+        print_wrapped("", &outcome);
         if let Some(plan) = plan {
             print_wrapped("", &format!("Its plan is now {}.", plan.display()));
         }
