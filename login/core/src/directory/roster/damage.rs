@@ -99,5 +99,9 @@ fn is_misread_utf_8(text: &str) -> bool {
         false => WINDOWS_1252_BYTES.get(&c).copied(),
     };
     let bytes: Option<Vec<u8>> = text.chars().map(byte_of).collect();
-    bytes.is_some_and(|bytes| str::from_utf8(&bytes).is_ok())
+    bytes.is_some_and(|bytes| match str::from_utf8(&bytes) {
+        Ok(_) => true,
+        // The last byte may have read as a blank or a soft hyphen, which was trimmed.
+        Err(error) => error.error_len().is_none() && !bytes[..error.valid_up_to()].is_ascii(),
+    })
 }
