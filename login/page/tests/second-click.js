@@ -29,7 +29,13 @@ assert.ok(DESK.startsWith('https:') && cookie.secure);
 // Two devices with one label, and a name that is longer than any column.
 const LONG = 'W'.repeat(64);
 dta('user', 'add', 'kim', '--full-name', 'K'.repeat(200), '--email', 'kim@example.com', '--no-mail');
-for (const page of [await device(), await device()]) await enrol(page, dta('user', 'invite', 'kim', '--no-mail'), PIN);
+await enrol(await device(), dta('user', 'invite', 'kim', '--no-mail'), PIN);
+const laptop = await device();
+await laptop.goto(dta('user', 'invite', 'kim', '--no-mail'));
+await type(laptop, 'choose a PIN', PIN);
+await type(laptop, 'Repeat the PIN', PIN);
+await click(laptop, 'No, keep them all');
+await sees(laptop, 'You are signed in');
 writeFileSync('invitation', dta('user', 'invite', 'kim', '--no-mail'));
 const files = ['--invitation', 'invitation', '--pin-file', 'pin', '--ca-file', 'etc/dta/login/ca.pem'];
 dta('device', 'enroll', '--device', `${LONG}.device`, ...files);
@@ -59,10 +65,13 @@ await examineAtBothSizes('console-revoke-one-of-two', `“Chrome on Linux” (${
  * @param {string} name @returns {Promise<[string, string]>}
  */
 const formOf = (name) =>
-  ada.getByRole('button', { name, exact: true }).evaluate((/** @type {HTMLButtonElement} */ button) => {
-    const fields = new FormData(button.form, button);
-    return [button.form.getAttribute('action'), `${new URLSearchParams(fields)}`];
-  });
+  ada
+    .getByRole('button', { name, exact: true })
+    .first()
+    .evaluate((/** @type {HTMLButtonElement} */ button) => {
+      const fields = new FormData(button.form, button);
+      return [button.form.getAttribute('action'), `${new URLSearchParams(fields)}`];
+    });
 /** @param {[string, string]} form */
 async function send([path, data]) {
   const reply = await ada.request.post(DESK + path, { data, maxRedirects: 0 });
