@@ -416,3 +416,23 @@ fn a_change_of_pin_is_announced_as_one() {
     }
     assert_eq!(about_the_pin, 1);
 }
+
+#[test]
+fn an_administrator_keeps_a_device_only_with_a_fresh_pin_and_never_their_own() {
+    let fixture = full_instance();
+    let ada = fixture.enrol_user("ada", &["root"]);
+    let kim = fixture.enrol_user("kim", &[]);
+    let token = fixture.console_token(&fixture.sign_in(&ada));
+    let keep = |device: &TestPhone| {
+        let change = HelpDeskChange::Keep(device.name.id().to_string());
+        let credentials = fixture.member_credentials(&token);
+        fixture
+            .login()
+            .change_user_as_member(credentials, device.name.user(), &change)
+    };
+
+    keep(&kim).unwrap();
+    assert_error_contains(keep(&ada), "only somebody else can keep");
+    fixture.advance_clock(crate::access::FRESH_PIN_WINDOW);
+    assert_refusal(keep(&kim), LoginRefusal::StaleRequest);
+}
