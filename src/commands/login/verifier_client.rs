@@ -79,7 +79,7 @@ impl VerifierArgs {
         Ok(Config::read(&self.path()?)?)
     }
 
-    /// Warnings about those of these groups that are new.
+    /// Warnings about those of these groups that no user has.
     pub(crate) fn group_warnings(&self, groups: &[String]) -> VerifierWarnings {
         match groups {
             [] => VerifierWarnings(Vec::new()),

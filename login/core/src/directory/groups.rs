@@ -105,12 +105,12 @@ impl LoginContext<'_> {
         )
     }
 
-    /// A warning for each of these groups that its first member is about to create, to be shown afterwards. It names
-    /// the groups that may have been meant.
+    /// A warning for each of these groups that no user has, worded to be shown after its first member has joined. It
+    /// names the groups that may have been meant.
     pub fn group_warnings(&self, groups: &[String]) -> Result<Vec<String>> {
         let mut empty = Vec::new();
         for group in groups {
-            if self.is_new_group(group)? {
+            if self.store.users_in_group(group, "", 0, 1)?.is_empty() {
                 empty.push(group);
             }
         }

@@ -340,7 +340,6 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
     let login = fixture.login();
     let warnings = |group: &str| login.group_warnings(&[group.to_owned()]).unwrap().concat();
     assert_eq!(warnings("staff"), "");
-    assert_eq!(warnings("root"), "", "the settings name it");
     for slip in ["Staff", "/staff", "CORP\\staff", "stafff", "satff"] {
         assert!(
             warnings(slip).ends_with("did you mean \"staff\"?"),

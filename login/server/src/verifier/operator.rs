@@ -160,7 +160,7 @@ pub enum LoginOperatorRequest {
     },
     /// Returns a [`DailyLoginCounts`] for each of the last days.
     Days(u16),
-    /// Returns a warning for each of these groups that is new.
+    /// Returns a warning for each of these groups that no user has.
     Doubts(Vec<String>),
     /// Returns a warning for each group, resource and scope that the settings name, and that does not exist. With an id,
     /// only that application's settings count.
