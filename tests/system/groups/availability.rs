@@ -18,6 +18,7 @@ dta() {
     *--party*) set -- "$@" --words "$WORDS" ;;
     answer*) set -- "$@" --passphrase-file passphrase ;;
     *retire*) set -- "$@" --yes "$4" ;;
+    *"split --finish"*) set -- "$@" --yes ;;
   esac
   timeout 300 dta "$@"
 }"#;
