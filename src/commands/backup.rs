@@ -52,7 +52,6 @@ enum BackupCommand {
         file: PathBuf,
     },
     Copied(install::backup::BackupCopiedArgs),
-    #[command(hide = true)]
     CopyFolder(install::backup::CopyFolderArgs),
     /// Start the local or off-site backup if it does not include the latest change. The package's timer runs this.
     #[command(

@@ -41,7 +41,7 @@ const ENDPOINT_KEYS: [&str; 5] = [
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta login change north.answer\n  \
     dta login change south.answer --remove north\n  \
-    dta login change east.answer west.answer --stolen --since 2030-01-31")]
+    dta login change east.answer west.answer --stolen --since 2027-01-02")]
 pub struct LoginChangeArgs {
     /// Files with the output of `dta customer accept` from each new or changed D-TA. Each may be a complete email.
     #[arg(value_name = "ANSWER")]
