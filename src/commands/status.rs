@@ -74,7 +74,13 @@ fn run_status(socket: &OperatorSocketArgs) -> Result {
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {
     // An urgent lock waits for no status.
-    if !args.yes && args.socket.status()?.must_keep_running {
+    if !args.yes
+        && args
+            .socket
+            .status()
+            .map_err(with_urgent_lock)?
+            .must_keep_running
+    {
         terminal_io::print_diagnostic(
             "warning: ",
             "this authority cannot be unlocked again, and may hold the only usable copy of the secrets.",
@@ -92,6 +98,16 @@ pub(crate) fn run_lock(args: LockArgs) -> Result {
     }
     println!("sealed: secrets wiped from memory");
     Ok(())
+}
+
+/// Adds to a failed request for the status that a lock can do without it.
+fn with_urgent_lock(error: Error) -> Error {
+    let urgent = "`dta lock --yes` locks without asking for the status";
+    let remedy = match error.remedy() {
+        Some(remedy) => format!("{urgent}. If that fails too: {remedy}"),
+        None => urgent.to_owned(),
+    };
+    error.remedy_is(remedy)
 }
 
 /// Formats the report as `name  value` lines, with the state in the form `sealed, 2 of 3`.

@@ -102,7 +102,8 @@ impl Controller {
         };
         let approved = VerifiedApprovals::check_numbered(&plan, approvals).map_err(refuse)?;
 
-        // The operator writes the plan, and could leave the approvers out.
+        // The operator writes the plan, and could leave the approvers out. They are unknown only if a restore had no
+        // copy of the log, or if the log is older than their record.
         let in_force = self.shared.plans.approvers().unwrap_or_default();
         let holders = &controller.state.chain().current().unlock;
         let approvers_overridden = check_approvers_in_force(&in_force, holders, &approved)?;

@@ -1,7 +1,7 @@
 //! Finds in the audit log the plan of this D-TA's latest initial ceremony, recovery or reshare, and its approvers.
 //!
 //! The log has the hash of each ceremony's transcript, which names the plan, and the hashes of the approvers' keys. The
-//! state directory has neither, so a new log that a restore has begun records none until the next reshare.
+//! state directory has neither. A restore takes over the approvers from the old log or its copy, but not the transcript.
 
 use std::sync::Mutex;
 

@@ -122,9 +122,11 @@ impl ModeArgs {
         "open", "request", "submit", "show", "commit", "papers", "abort", "hash",
     ];
     /// The steps that need no off-site backup.
-    pub(super) const WITHOUT_BACKUP: [&str; 7] = [
-        "request", "remote", "submit", "show", "papers", "abort", "hash",
+    pub(super) const WITHOUT_BACKUP: [&str; 8] = [
+        "request", "remote", "answer", "submit", "show", "papers", "abort", "hash",
     ];
+    /// The arguments that rule out `--remote`. Beside one of them, clap waives `requires = "remote"`.
+    pub(super) const NOT_REMOTE: [&str; 5] = ["instance", "root", "socket", "minutes", "approvals"];
     /// The steps that write no file.
     pub(super) const WITHOUT_FILES: [&str; 5] = ["open", "submit", "show", "abort", "hash"];
 }

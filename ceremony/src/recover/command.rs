@@ -103,9 +103,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
     let mut prompter = build_prompter(&args, &plan)?;
     print_notices(&plan.notices());
-    if !is_json() {
-        print_changes(&plan, backup.chain().current());
-    }
+    print_changes(&plan, backup.chain().current());
 
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();

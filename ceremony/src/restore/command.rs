@@ -52,7 +52,7 @@ pub struct RestoreStateArgs {
     #[arg(long, group = "log")]
     log_is_lost: bool,
     /// With --log-is-lost: a copy of the lost log that reaches the backup. The new log takes over its record of
-    /// destroyed seal keys.
+    /// destroyed seal keys, and of the approvers.
     #[arg(long, value_name = "DIR", conflicts_with = "audit")]
     log_copy: Option<PathBuf>,
     /// One of the `other_hsm_sockets` of authority.toml (repeatable). If that HSM answers, the backup and the log are
@@ -133,6 +133,14 @@ fn print_report(args: &RestoreStateArgs, restored: &RestoreReport) -> Result {
              added after the backup still has its keys."
         );
         print_diagnostic("warning: ", &warning);
+    }
+
+    if args.audit.is_none() && args.log_copy.is_none() {
+        print_diagnostic(
+            "warning: ",
+            "without a copy of the old log, the authority does not know its approvers, and demands none. If this \
+             D-TA has approvers, reshare to record them again.",
+        );
     }
 
     if is_json() {

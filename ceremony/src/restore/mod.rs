@@ -7,6 +7,7 @@
 //! An anchor directory is written only if it has no checkpoint of a log that goes on.
 
 pub(crate) mod command;
+mod log_records;
 mod script;
 pub(crate) mod steps;
 
@@ -16,9 +17,9 @@ use std::path::{Path, PathBuf};
 use audit::files::anchor_path;
 use audit::{
     AppendError, AuditEvent, AuditLog, Checkpoint, CheckpointError, EventName, LogOptions,
-    OpenLogError, RetiredSealKeys, TreeHead, VerifierKey,
+    LoggedPowers, OpenLogError, TreeHead, VerifierKey,
 };
-use auditor::{EntryFilter, LogVerifyOptions, SignedEntries, anchored_checkpoint, copy_log};
+use auditor::{EntryFilter, LogVerifyOptions, anchored_checkpoint, copy_log};
 use base::error::{ErrorContext, conflict, failed, refused};
 use base::files::low_level::{self, NewFileOwner};
 use base::{Error, Hex, Result};
@@ -35,6 +36,7 @@ use state::{
     unwrap_k_hsm,
 };
 
+pub use self::log_records::LogRecords;
 use crate::failure::{CeremonyFailure, CleanupList};
 
 const NOT_VERIFIED: &str = "the audit log does not verify";
@@ -137,8 +139,8 @@ struct EarlierLog {
     lost: Option<u64>,
     /// The log's last checkpoint, if the log is lost.
     note: Option<String>,
-    /// What a copy of the lost log says about seal keys.
-    seal_keys: RetiredSealKeys,
+    /// What the new entry takes over from that log.
+    records: LogRecords,
 }
 
 /// The node whose token is connected.
@@ -389,13 +391,12 @@ impl<'a> RestoreRun<'a> {
                 self.continue_log(from, &directory, signer, at_backup, anchored)
             }
             AuditLogSurvival::Lost => {
-                let seal_keys = RetiredSealKeys::default();
-                self.start_new_log(&directory, signer, at_backup, anchored, seal_keys)
+                let records = LogRecords::default();
+                self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
             AuditLogSurvival::CopySurvives(copy) => {
-                let seal_keys =
-                    read_retired_seal_keys(copy, self.request.backup, &signer.verifier)?;
-                self.start_new_log(&directory, signer, at_backup, anchored, seal_keys)
+                let records = LogRecords::read(copy, self.request.backup, &signer.verifier)?;
+                self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
         }
     }
@@ -427,6 +428,12 @@ impl<'a> RestoreRun<'a> {
         let since = options.known[0].1.head().size;
         let report = auditor::verify(to, &signer.verifier, options).context(NOT_VERIFIED)?;
         ensure_entries_since(since, report.begin)?;
+        let LogRecords { approvers, .. } = LogRecords::read_verified(
+            to,
+            self.request.backup,
+            &signer.verifier,
+            &report.found_unsigned,
+        )?;
 
         // The log must also contain the checkpoint that is stored on the token, if there is one.
         let (log, recovered) =
@@ -485,7 +492,12 @@ impl<'a> RestoreRun<'a> {
         let before = EarlierLog {
             since: Some(since),
             lost: loses.then_some(in_log),
-            ..EarlierLog::default()
+            note: None,
+            // The log still has its own record of the seal keys.
+            records: LogRecords {
+                approvers,
+                ..LogRecords::default()
+            },
         };
         self.record_restore(signer, &log, before)?;
 
@@ -505,7 +517,7 @@ impl<'a> RestoreRun<'a> {
         signer: &SigningNode<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
-        seal_keys: RetiredSealKeys,
+        records: LogRecords,
     ) -> Result<(RestoreReport, CeremonyStep)> {
         // The new log commits to the later checkpoint, so that auditors learn how far the lost log
         // is known to have reached.
@@ -520,7 +532,7 @@ impl<'a> RestoreRun<'a> {
 
         let before = EarlierLog {
             note: Some(last.note().to_owned()),
-            seal_keys,
+            records,
             ..EarlierLog::default()
         };
         self.record_restore(signer, &log, before)?;
@@ -559,8 +571,11 @@ impl<'a> RestoreRun<'a> {
                 Some(UndoneChange::Hsms) | None => None,
             },
             before: before.note,
-            destroyed: before.seal_keys.destroyed(),
-            powers: Some(Box::new(logged_sets(manifest, admin_set_of(backup)))),
+            destroyed: before.records.seal_keys.destroyed(),
+            powers: Some(Box::new(LoggedPowers {
+                approvers: before.records.approvers,
+                ..logged_sets(manifest, admin_set_of(backup))
+            })),
         })
         .map_err(append_error)?;
 
@@ -579,44 +594,6 @@ fn behind_spare(key: &HsmKey) -> String {
         "the spare HSM {} (serial {}) has seen a later state",
         key.token_label, key.hsm
     )
-}
-
-/// Reads from a copy of the lost log which seal keys no longer exist. Otherwise the D-TA would call for their
-/// destruction again, on HSMs that may be long gone.
-fn read_retired_seal_keys(
-    copy: &Path,
-    backup: &StateBackup,
-    key: &VerifierKey,
-) -> Result<RetiredSealKeys> {
-    let options = LogVerifyOptions {
-        known: vec![(
-            PathBuf::from("the backup's checkpoint"),
-            backup_checkpoint(backup)?,
-        )],
-        ..LogVerifyOptions::default()
-    };
-    let report = auditor::verify(copy, key, options).context(NOT_VERIFIED)?;
-
-    let mut seal_keys = RetiredSealKeys::default();
-    let mut entries = SignedEntries::open(copy, key, &[]).context(NOT_VERIFIED)?;
-    while let Some(entry) = entries.next_entry().context(NOT_VERIFIED)? {
-        // Write access to the disk must not cancel a destruction.
-        if entry.is_one_of(&RetiredSealKeys::EVENTS)
-            && !report
-                .found_unsigned
-                .iter()
-                .any(|range| range.contains(&entry.index))
-            && let Ok(event) = entry.event()
-        {
-            seal_keys.record_event(&event);
-        }
-    }
-
-    // The restore may undo the removal of an HSM.
-    for key in &backup.chain().current().hsm_keys {
-        seal_keys.forget(key.hsm.as_str(), key.key_label.as_str());
-    }
-    Ok(seal_keys)
 }
 
 /// Refuses a log with which no authority would start, because it records the destruction of one of the backup's seal keys.

@@ -78,6 +78,8 @@ pub(crate) struct RecoveryTarget<'a> {
     pub(crate) chain: &'a ManifestChain,
     /// Whether `--no-approvers` is given.
     pub(crate) drops_approvers: bool,
+    /// Whether the D-TA has approvers. `None` if no log at hand records that.
+    pub(crate) has_approvers: Option<bool>,
 }
 
 impl CeremonyPlanner<'_> {
@@ -251,7 +253,7 @@ impl CeremonyPlanner<'_> {
         let mut approvers = self.args.approvers.clone();
         let is_open = approvers.is_empty() && !self.recovery.is_some_and(|it| it.drops_approvers);
         let kept = match self.recovery {
-            Some(recovery) if is_open => self.approvers_to_keep(recovery.chain)?,
+            Some(recovery) if is_open => self.approvers_to_keep(recovery)?,
             _ => None,
         };
 
@@ -274,12 +276,23 @@ impl CeremonyPlanner<'_> {
     }
 
     /// A recovery keeps the approvers of the last plan, unless a person says otherwise.
-    fn approvers_to_keep(&self, chain: &ManifestChain) -> Result<Option<ApprovalPlan>> {
+    fn approvers_to_keep(&self, recovery: RecoveryTarget<'_>) -> Result<Option<ApprovalPlan>> {
+        let chain = recovery.chain;
         let mut last = current_set_plan::find(self.instance, chain);
         if last.is_none() && self.is_interactive() {
             last = ask_for_last_plan(chain)?;
         }
+        let may_have_approvers = recovery.has_approvers.unwrap_or(last.is_none());
         let Some(approval) = last.and_then(|plan| plan.approval) else {
+            if may_have_approvers && !self.is_interactive() {
+                return Err(usage(
+                    "cannot find the last plan, so the recovery would drop any approvers that this D-TA has",
+                )
+                .remedy_is(
+                    "put the plan of the latest ceremony into this directory, or pass --approver-pub for each \
+                     approver, or pass --no-approvers",
+                ));
+            }
             return Ok(None);
         };
         let names = Vec::from_iter(approval.approvers.iter().map(|it| it.name.as_str())).join(", ");

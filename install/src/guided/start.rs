@@ -176,11 +176,9 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
 
     print_heading(4, 4, "the first administrator");
     let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
-    if !is_json() {
-        steps::print_step_log_location();
-        backup::print_what_to_keep(&instance, InstanceKind::Login);
-        steps::print_remaining_steps(&instance);
-    }
+    steps::print_step_log_location();
+    backup::print_what_to_keep(&instance, InstanceKind::Login);
+    steps::print_remaining_steps(&instance);
     print_summary(&instance, &request.issuer, &first)?;
 
     match admin.filter(|_| matches!(first, FirstAdminOutcome::NobodyInvited)) {

@@ -7,6 +7,7 @@ use base::error::failed;
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use ceremony::recover::read_pins;
+use ceremony::restore::LogRecords;
 use cli_support::instance_files::entries;
 use cli_support::terminal_io::{RequiredInput, print_wrapped};
 
@@ -71,6 +72,7 @@ impl DtaRestore<'_> {
                 backup: &self.restore.source.state,
                 chain: self.backup.chain(),
                 drops_approvers: flags.no_approvers,
+                has_approvers: self.has_approvers(surviving_log),
             }),
         };
 
@@ -107,6 +109,16 @@ impl DtaRestore<'_> {
             .with("--share", self.domain_shares())
             .with("--holder-key", &self.flags.holder_keys)
             .with("--passphrase-file", &self.flags.passphrase_files))
+    }
+
+    /// Whether the D-TA had approvers at the backup. `None` if neither its log nor the folder's copy shows that.
+    fn has_approvers(&self, surviving_log: Option<&Path>) -> Option<bool> {
+        let log = match surviving_log {
+            Some(log) => log.to_owned(),
+            None => self.verify_log_copy(None).ok()??.0,
+        };
+        let records = LogRecords::read(&log, &self.backup, &self.key).ok()?;
+        Some(!records.approvers?.people.is_empty())
     }
 
     fn ask_for_pins(&self) -> Result<Vec<PathBuf>> {

@@ -250,10 +250,17 @@ fn an_unrecorded_request_with_another_undeclared_key_fails_the_check() {
     dta.wait_for_checkpoint();
 
     let all = "log --since 2020-01-01";
-    assert_contains(acme.request(all).failed(1), "is not declared");
+    assert_contains(acme.request(all).failed(1), "was not declared");
     acme.request(&format!("{all} --allow-undeclared")).ok();
     acme.request(&format!("{all} --seen-dir {:?}", acme.arg("other/seen")))
         .ok();
+
+    // The next run does not read that entry again, and still fails.
+    for _ in 0..2 {
+        assert_contains(acme.request("log").failed(1), "may be an attacker's");
+    }
+    acme.request("log --acknowledge").ok();
+    acme.request("log").ok();
 }
 
 #[test]

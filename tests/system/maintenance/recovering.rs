@@ -214,6 +214,12 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
     spare
         .sh("rm east-recovery-2.toml etc/dta/east/epoch-1.plan etc/dta/east/restoring")
         .ok();
+    let script = "dta restore ../east/single --root . --new-hsm --without-pins --yes \
+                  --tls-key ../east/etc/dta/east/tls.key";
+    assert_output_contains(spare.sh(script).failed(2), "or pass --no-approvers");
+    spare
+        .sh("test ! -e east-recovery-2.toml; rm -f etc/dta/east/restoring")
+        .ok();
     let mut terminal = begin("../east/single");
     let question = "the last plan, or the word none: ";
     terminal.answer(question, "").expect("expected a file");

@@ -195,6 +195,21 @@ fn the_earlier_copy_is_restored_by_a_logged_decision_while_its_key_is_kept() {
 }
 
 #[test]
+fn a_continued_log_records_the_approvers_again_after_an_undone_reshare() {
+    let world = TestDeployment::new();
+    let mut east = copying_dta(&world);
+    break_copy_at(&east, 2);
+    reshare(&east).failed(1);
+    east.servers.clear();
+
+    east.sh("dta restore ../copy --root . --replace --accept-older --yes")
+        .failed(WAITING);
+    let restored = json(east.sh("grep -a undone_epoch var/lib/dta/east/audit/journal"));
+    assert_ne!(restored["index"], 0, "{restored}");
+    assert_eq!(restored["powers"]["approvers"]["m"], 0, "{restored}");
+}
+
+#[test]
 fn no_flag_restores_the_earlier_copy_after_a_success() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);

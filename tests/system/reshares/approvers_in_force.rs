@@ -4,6 +4,7 @@ use crate::common::Dta;
 use crate::common::process::CommandOutput;
 use crate::common::shell_commands::assert_contains;
 use crate::reshares::reshare_two_hsms::started_hsm;
+use crate::storage::backup::{backup, lose_the_disk, restore};
 
 const MISSING: &str = "every change needs 2 of this D-TA's approvers";
 
@@ -57,6 +58,11 @@ fn a_plan_that_omits_the_approvers_adds_no_hsm() {
     let socket = spare.socket().display().to_string();
     let open = format!("dta hsm add next --open --hsm-socket {socket} --approval signed");
 
+    let inheriting =
+        format!("rm signed/*; dta hsm plan --add --hsm-socket {socket} >next; approve xena");
+    sh(&dta, &inheriting).ok();
+    assert_contains(sh(&dta, &open).failed(4), "If the approvers are lost");
+
     let omitting =
         format!("mv plan.toml away; rm signed/*; dta hsm plan --add --hsm-socket {socket} >next");
     sh(&dta, &omitting).ok();
@@ -107,4 +113,27 @@ fn all_holders_override_lost_approvers_in_the_log() {
         .iter()
         .find(|entry| entry["event"] == "reshare-opened");
     assert_eq!(opened.unwrap()["approvers_overridden"], true);
+}
+
+#[test]
+fn a_new_log_takes_the_approvers_from_the_copy_of_the_old_one() {
+    let mut dta = east();
+    backup(&dta, "one.backup").ok();
+    lose_the_disk(&mut dta);
+    let flags = format!("--log-is-lost --log-copy {:?}", dta.arg("saved"));
+    restore(&dta, "one.backup", &flags).ok();
+    assert_eq!(dta.audit_entries()[0]["event"], "restored");
+
+    dta.start_authority();
+    for key in [1, 2].map(|number| dta.holder_key(number)) {
+        let id = dta.authority_id();
+        sh(
+            &dta,
+            &format!("dta holder forget-log --authority {id} --holder-key {key:?}"),
+        )
+        .ok();
+    }
+    dta.unlock(&[1, 2]);
+    assert_contains(sh(&dta, "next --no-approvers; open").failed(4), MISSING);
+    sh(&dta, "approve xena yves; open").ok();
 }

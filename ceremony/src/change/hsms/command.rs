@@ -7,6 +7,7 @@ use base::{Error, ExitKind, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
+use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::hsms::{HsmChangeAnswer, HsmTranscript, SignedHsmTranscript};
@@ -100,7 +101,7 @@ pub struct HsmAddArgs {
  /run/dta/hsm2.sock\n\
  \n\
  `dta hsm plan --remove SERIAL` writes the plan.",
-    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP))
+    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP).conflicts_with("open"))
 )]
 pub struct HsmRemoveArgs {
     #[command(flatten)]
@@ -130,7 +131,7 @@ pub(crate) struct HsmChangeArgs {
     #[arg(long, value_name = "PATH", conflicts_with = "remote", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS, conflicts_with_all = ModeArgs::NOT_REMOTE, conflicts_with_all = ["hsm_socket", "out"])]
     answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
@@ -214,7 +215,7 @@ impl HsmChangeArgs {
         text: &str,
         minutes: Option<u16>,
     ) -> Result<OperatorOp> {
-        let approved = read_approvals(&self.approvals, plan)?;
+        let approved = read_approvals(&self.approvals, plan).map_err(with_way_out)?;
         if plan.change == HsmChangeKind::Add && self.hsm_socket.is_none() {
             return Err(Error::new(ExitKind::Usage, "--hsm-socket is needed")
                 .remedy_is("name the socket of the `dta hsm` that serves the new token"));
@@ -228,6 +229,18 @@ impl HsmChangeArgs {
             minutes,
         })
     }
+}
+
+/// Adds to a lack of approvals what to do if the approvers cannot sign.
+fn with_way_out(error: Error) -> Error {
+    let too_few = error.downcast_ref::<TooFewApprovals>();
+    let Some(remedy) = too_few.and_then(TooFewApprovals::remedy) else {
+        return error;
+    };
+    error.remedy_is(format!(
+        "{remedy}. If the approvers are lost, first run `dta reshare` with --approver-pub for each new approver, or \
+         with --no-approvers. Every holder must approve that reshare. Then write a new plan for this change"
+    ))
 }
 
 fn list(args: &HsmListArgs) -> Result {

@@ -70,7 +70,7 @@ pub struct ReshareArgs {
     #[arg(long, value_name = "PATH", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
     /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS)]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS, conflicts_with_all = ModeArgs::NOT_REMOTE)]
     answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.

@@ -112,6 +112,7 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
         client: &client,
         declared: DeclaredKeys::read(&directories, key_file.as_deref())?,
         directories,
+        is_of_login,
     };
 
     let names = match &args.target.dta {
@@ -127,16 +128,16 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
         RequestRecordFiles::of(&own).remove_old();
     }
 
-    let mut undeclared = BTreeSet::from_iter(client.keyid());
-    for statement in outcomes.iter().flatten() {
-        undeclared.extend(statement.cannot_tell.keys().cloned());
-    }
-    undeclared.retain(|keyid| {
-        !is_of_login && checker.declared.since(keyid).is_none() && !args.allows_undeclared(keyid)
-    });
+    let statements = outcomes.iter().flatten();
+    let unexplained = BTreeSet::from_iter(statements.flat_map(|it| it.unexplained.keys().cloned()));
+    let undeclared = client
+        .keyid()
+        .filter(|keyid| checker.declared.since(keyid).is_none() && checker.must_be_declared(keyid));
 
     let reported = report(Vec::from_iter(names.into_iter().zip(outcomes)));
-    let Some(error) = undeclared_error(&undeclared) else {
+    let Some(error) =
+        unexplained_error(&unexplained).or(undeclared.as_deref().map(undeclared_error))
+    else {
         return reported;
     };
     // An alarm, or a log that cannot be read, decides the exit code.
@@ -161,14 +162,25 @@ fn key_file_in(path: &Path) -> Option<PathBuf> {
     Some(path.parent()?.join(name))
 }
 
-fn undeclared_error(keyids: &BTreeSet<String>) -> Option<Error> {
+fn undeclared_error(keyid: &str) -> Error {
+    let what = format!(
+        "no alarm is raised if somebody uses a stolen copy of a signing key that is not declared: {keyid}"
+    );
+    failed(what).remedy_is(format!(
+        "if every client with such a key records its requests, run `dta request log --declare={keyid}`. If the key \
+         is checked elsewhere, or cannot be checked, pass --allow-undeclared={keyid}"
+    ))
+}
+
+fn unexplained_error(keyids: &BTreeSet<String>) -> Option<Error> {
     let first = keyids.first()?;
     let what = format!(
-        "no alarm is raised if somebody uses a stolen copy of a signing key that is not declared: {}",
+        "requests that you have not recorded were made with a signing key that was not declared: {}",
         Vec::from_iter(keyids.iter().map(String::as_str)).join(", ")
     );
     Some(failed(what).remedy_is(format!(
-        "if every client with such a key records its requests, run `dta request log --declare={first}`. If the key \
+        "they may be an attacker's. Unless you know who made them, have every D-TA's operators run `dta customer key \
+         revoke` for that key now. Then pass --acknowledge, and --declare={first} if the key stays in use. If the key \
          is checked elsewhere, or cannot be checked, pass --allow-undeclared={first}"
     )))
 }
@@ -179,9 +191,14 @@ struct CustomerLogChecker<'a> {
     /// The customer's own `seen_dir`, and then the others.
     directories: Vec<PathBuf>,
     declared: DeclaredKeys,
+    is_of_login: bool,
 }
 
 impl CustomerLogChecker<'_> {
+    fn must_be_declared(&self, keyid: &str) -> bool {
+        !self.is_of_login && !self.args.allows_undeclared(keyid)
+    }
+
     /// Checks one D-TA's log. An open alarm takes precedence over a log that cannot be read.
     async fn check_dta(&self, dta: &str) -> Result<CustomerLogStatement> {
         let error = match self.read(dta).await {
@@ -311,6 +328,10 @@ impl CustomerLogChecker<'_> {
             };
         }
 
+        statement
+            .unexplained
+            .retain(|keyid, _| self.must_be_declared(keyid));
+
         let proved = client.prove_log(dta).await.map_err(unreadable_log_error);
         let saved = proved.and_then(|unproved| {
             statement.unproved = unproved;
@@ -323,6 +344,7 @@ impl CustomerLogChecker<'_> {
                 unknown: statement.unknown.clone(),
                 unlisted: statement.unlisted,
                 acknowledged: statement.acknowledged.clone(),
+                unexplained: statement.unexplained.clone(),
             })
         });
 

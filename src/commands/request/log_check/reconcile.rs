@@ -33,7 +33,10 @@ pub(super) struct CustomerLogStatement {
     more_news: u64,
     accounted: u64,
     /// For each signing key, the requests without a note from a time at which it was not declared.
-    pub(super) cannot_tell: BTreeMap<String, u64>,
+    cannot_tell: BTreeMap<String, u64>,
+    /// Those of them that fail the check, until they are acknowledged or their key is allowed.
+    #[serde(skip)]
+    pub(super) unexplained: BTreeMap<String, u64>,
     /// The stretches that have left the log for an archive.
     gaps: Vec<(u64, u64)>,
     pub(super) unknown: Vec<LoggedRequest>,
@@ -67,7 +70,8 @@ impl CustomerLogStatement {
         }
     }
 
-    /// Takes over the unknown requests of earlier runs, unless they are acknowledged now or their notes have turned up.
+    /// Takes over what earlier runs have left open, unless it is acknowledged now. An unknown request also ends when its
+    /// note has turned up.
     pub(super) fn carry_over(
         &mut self,
         earlier: LogCheckProgress,
@@ -87,6 +91,8 @@ impl CustomerLogStatement {
             }
         }
         (self.unlisted, self.acknowledged) = (earlier.unlisted, earlier.acknowledged);
+        self.cannot_tell.clone_from(&earlier.unexplained);
+        self.unexplained = earlier.unexplained;
         Ok(())
     }
 
@@ -132,6 +138,12 @@ impl CustomerLogStatement {
             if has_note(notes, &request)? {
                 self.accounted += 1;
             } else if since.is_none_or(|since| request.signed_after() < since.max(oldest)) {
+                if since.is_none() {
+                    *self
+                        .unexplained
+                        .entry(request.note.keyid.clone())
+                        .or_default() += 1;
+                }
                 *self.cannot_tell.entry(request.note.keyid).or_default() += 1;
             } else if self.shown.contains(&request.note.digest()) {
                 // An earlier run has shown this request, so it is still listed, or acknowledged.

@@ -133,6 +133,9 @@ pub(super) struct LogCheckProgress {
     /// The digests of the latest acknowledged requests. A log that was accepted as new is read again from its start.
     #[serde(default)]
     pub(super) acknowledged: Vec<base::Hash>,
+    /// For each signing key that was not declared, how many unrecorded requests have failed a run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) unexplained: BTreeMap<String, u64>,
 }
 
 /// The file with a [`LogCheckProgress`].

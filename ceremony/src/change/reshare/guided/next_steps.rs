@@ -75,6 +75,13 @@ pub(super) fn wait_for_approvers(
         ),
     );
     print_line(&format!("  dta ceremony approve {shown} --holder-key KEY"));
+    print_wrapped(
+        "",
+        &format!(
+            "If the approvers are lost, run `{command} --cancel`. Then begin again with --approver-pub for each new \
+             approver, or with --no-approvers. Every holder must approve that plan."
+        ),
+    );
 
     if is_json()
         && let Err(error) =
