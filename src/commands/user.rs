@@ -1,17 +1,19 @@
 //! `dta user`: the commands that manage the login service's users, devices and sessions.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 
 use base::error::failed;
 use base::files;
 use base::{Error, ExitKind, Result};
 use clap::Subcommand as _;
-use cli_support::confirmation::{Question, confirm};
+use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::output;
 use login::email::PhoneNumber;
+use login::lineage::DeviceLineage;
 use login::roster::UserRoster;
 use login::users::UserUpdate;
-use login::{HOUR, Seconds, roster};
+use login::{DeviceState, HOUR, Seconds, find_devices, find_lost_devices, roster};
 use login_server::verifier::operator::{
     InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UNKNOWN_REQUEST, UserView,
 };
@@ -415,12 +417,18 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             replaced,
             keep,
             all: _,
-        } => call_for_user(LoginOperatorRequest::Revoke {
+        } if replaced || devices.is_empty() => call_for_user(LoginOperatorRequest::Revoke {
             name,
             devices,
             lost: !replaced,
             keep,
         }),
+        UserSubcommand::Revoke {
+            name,
+            devices,
+            keep,
+            ..
+        } => revoke_lost(verifier_args, name, devices, keep),
         UserSubcommand::Keep { name, devices } => {
             call_for_user(LoginOperatorRequest::Keep { name, devices })
         }
@@ -442,6 +450,60 @@ fn sessions(verifier_args: &VerifierArgs, request: &LoginOperatorRequest) -> Res
     let owner: UserView = call_verifier(&verifier_args.config()?, request)?;
     let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_REQUEST))?;
     output::print(&sessions, |all| report::print_sessions(all))
+}
+
+/// Revokes the lines of lost devices, and says which other devices that has ended.
+fn revoke_lost(
+    verifier_args: &VerifierArgs,
+    name: String,
+    devices: Vec<String>,
+    keep: Vec<String>,
+) -> Result {
+    let before: UserView = call_verifier(
+        &verifier_args.config()?,
+        &LoginOperatorRequest::Show(name.clone()),
+    )?;
+    // The verifier refuses a name that matches no device.
+    let named = find_lost_devices(&before.user, &before.devices, &devices).unwrap_or_default();
+
+    // Naming a lost device is consent to end its line, or a script would leave a thief in. A person can still keep some.
+    if is_interactive()
+        && let Ok(kept) = find_devices(&before.user, &before.devices, &keep)
+    {
+        let lineage = DeviceLineage::new(&before.devices);
+        let lines = named
+            .iter()
+            .flat_map(|lost| lineage.ending_with(*lost, None));
+        let ending: HashSet<_> = lines.map(|one| one.identity).collect();
+        let others = Vec::from_iter(before.devices.iter().filter(|one| {
+            ending.contains(&one.identity)
+                && !named.contains(&one.identity)
+                && !kept.contains(&one.identity)
+        }));
+        report::print_line_of_lost("This also revokes", &others);
+        confirm(
+            others.is_empty(),
+            Question::RevokeSuspectDevices,
+            "nothing was revoked; add --keep DEVICE for each device that its owner still has",
+        )?;
+    }
+
+    let request = LoginOperatorRequest::Revoke {
+        name,
+        devices,
+        lost: true,
+        keep,
+    };
+    let after = verifier_args.call_and_print(&request, report::print_user)?;
+    let ended = before
+        .devices
+        .iter()
+        .filter(|one| !one.state.is_shown_to_owner());
+    let expected: HashSet<_> = ended.map(|one| one.identity).chain(named).collect();
+    let others = (after.devices.iter())
+        .filter(|one| one.state == DeviceState::Revoked && !expected.contains(&one.identity));
+    report::print_line_of_lost("Also revoked", &Vec::from_iter(others));
+    Ok(())
 }
 
 fn set(

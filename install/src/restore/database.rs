@@ -140,6 +140,10 @@ fn trust(is_unverified: bool) -> BackupTrust {
     }
 }
 
+pub(super) const HALT_WARNING: &str = "warning: somebody's access may have been taken away since this backup, and that could \
+    not be carried over, so nobody can sign in yet. Once the verifier runs, disable those users, take away those groups \
+    and revoke those devices again. Then run `dta login acknowledge`";
+
 fn print_summary(restored: &LoginRestoreReport) {
     let note = |line: &str| terminal_io::print_stderr(&format!("{line}\n"));
     println!(
@@ -166,7 +170,16 @@ fn print_summary(restored: &LoginRestoreReport) {
             carried.users.join(", ")
         ));
     }
-    if carried.incomplete {
+    if carried.from_older {
+        note(
+            "warning: the previous database is older than this backup. The rights that it lacked were taken away, even \
+             if they were granted later, and it may not have known every restriction. If you had restored the wrong \
+             backup, restore this one again with --discard-restrictions, and repeat the restrictions made since",
+        );
+    }
+    if restored.halts {
+        note(HALT_WARNING);
+    } else if carried.incomplete {
         note(
             "warning: the previous database could not be read in full, so users who were disabled and devices that \
              were locked since the backup may sign in again. Disable and revoke them again",

@@ -106,17 +106,19 @@ impl InstanceRestore<'_> {
                     &instance.unit("verifier"),
                 ],
             )?;
-            let users = database::restore(
+            let restored = database::restore(
                 &loaded,
                 &self.source.state,
                 BackupTrust::Macs,
                 NewerRestrictions::Keep,
-            )?
-            .users;
+            )?;
             terminal_io::print_line(&format!(
                 "The database is restored, with {}.",
-                pluralise(users, "user")
+                pluralise(restored.users, "user")
             ));
+            if restored.halts {
+                terminal_io::print_stderr(&format!("{}\n", super::database::HALT_WARNING));
+            }
         }
 
         print_heading(4, 4, "the services");

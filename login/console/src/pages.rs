@@ -17,6 +17,7 @@ use base::plural::pluralise;
 use login::api::{DeviceView, SessionKind, SessionView};
 use login::applications::FormParams;
 use login::email::format_time;
+use login::lineage::DeviceLineage;
 use login::name_normalisation::strip_invisible;
 use login::{DailyLoginCounts, DeviceState, LoginEvent, Seconds, SecretText, User};
 use login_server::portal::page_assets::PAGE_ASSETS;
@@ -211,7 +212,12 @@ impl PageContext<'_> {
             ),
         ]);
 
+        let ended_with_heirs = DeviceLineage::new(devices).ended_with_heirs();
         let row = |device: &DeviceView| {
+            let may_revoke = device.state.is_shown_to_owner()
+                || ended_with_heirs
+                    .iter()
+                    .any(|one| one.identity == device.identity);
             let address = format!(
                 "/revoke?name={}&device={}",
                 url_encode(&user.name),
@@ -229,7 +235,7 @@ impl PageContext<'_> {
                 html! { (format_time(device.enrolled_at)) " by " (inviter_label(device, devices)) },
                 html! { (format_time(device.last_login.unwrap_or_default())) },
                 html! {
-                    @if device.state.is_shown_to_owner() && protected_group.is_none() {
+                    @if may_revoke && protected_group.is_none() {
                         a href=(address) aria-label={ "Revoke: " (device_name(device)) } { "Revoke" }
                     }
                 },

@@ -62,7 +62,9 @@ mod user_changes;
 mod user_search;
 
 pub use context::LoginContext;
-pub use directory::revocations::{DeviceEndReason, RevocationListExtent};
+pub use directory::revocations::{
+    DeviceEndReason, RevocationListExtent, find_devices, find_lost_devices,
+};
 pub use directory::{devices, imports, invitations, lineage, provenance, roster, users};
 pub(crate) use error::none_if_refused;
 pub use error::{Error, LoginRefusal, OAuthErrorCode, Result};

@@ -106,14 +106,7 @@ pub(crate) fn print_user(
 
     for device in devices {
         println!("  device  {}", format_device(device));
-        println!(
-            "          added {} by {}",
-            format_time(device.enrolled_at),
-            device
-                .added_by
-                .device()
-                .map_or_else(|| device.added_by.display_name(), short_id)
-        );
+        println!("          {}", format_origin(device));
         println!(
             "          last used {}",
             format_time(device.last_login.unwrap_or_default())
@@ -143,6 +136,24 @@ pub(crate) fn print_user(
                 "          added from a revoked device: revoke it, or `dta user keep` it if its owner knows it"
             );
         }
+    }
+}
+
+/// Lists the devices that end with a lost one, if there are any.
+pub(crate) fn print_line_of_lost(heading: &str, others: &[&DeviceView]) {
+    if !others.is_empty() {
+        eprintln!(
+            "{heading} {} that came from a lost one:",
+            pluralise(others.len(), "device")
+        );
+    }
+    for device in others {
+        eprintln!(
+            "  {}  {}, {}",
+            short_id(device.identity),
+            device.label,
+            format_origin(device)
+        );
     }
 }
 
@@ -528,6 +539,12 @@ fn format_device(device: &DeviceView) -> String {
         device.state.as_str(),
         device.label
     )
+}
+
+fn format_origin(device: &DeviceView) -> String {
+    let parent = device.added_by.device();
+    let origin = parent.map_or_else(|| device.added_by.display_name(), short_id);
+    format!("added {} by {origin}", format_time(device.enrolled_at))
 }
 
 fn short_id(identity: impl ToString) -> String {

@@ -266,7 +266,9 @@ impl LogScenario {
         self.work();
         self.instance.verifier = None;
         self.instance.empty_postgres();
-        self.instance.run("user restore night.db").ok();
+        self.instance
+            .run("restore night.db --root . --discard-restrictions")
+            .ok();
         self.instance.start_verifier();
     }
 

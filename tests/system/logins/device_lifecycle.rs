@@ -302,3 +302,34 @@ fn a_refusal_of_the_portal_leaves_the_connection_open() {
         );
     }
 }
+
+#[test]
+fn a_revocation_names_the_other_devices_that_it_ends_and_asks_only_a_person() {
+    let instance = LoginInstance::start();
+    instance.add_enrolled_user("alice");
+    let added = TestPortalClient::new(&instance).prove("alice", &json!({ "to": "add-device" }));
+    instance
+        .enrol("tablet", added["url"].as_str().unwrap())
+        .ok();
+    let device = |at: usize| instance.json("user show alice")["devices"][at].clone();
+    let id = |at| device(at)["identity"].as_str().unwrap()[..12].to_owned();
+    let (lost, other) = (id(0), id(1));
+    let revoke = format!("user revoke alice {lost} --config {ETC}/verifier.toml");
+
+    let place = PtyOptions {
+        directory: &instance.path("."),
+        environment: &[],
+        term: "vt100",
+    };
+    let mut terminal = Pty::start(place, &revoke);
+    terminal.expect("This also revokes 1 device").expect(&other);
+    terminal.answer("Revoke these devices?", "no");
+    terminal.end().failed(4);
+    assert_eq!(device(1)["state"], "active");
+
+    let said = instance.run(&revoke).stderr;
+    for part in ["Also revoked 1 device", &other, &format!("UTC by {lost}")] {
+        assert!(said.contains(part), "{said}");
+    }
+    assert_eq!(device(1)["state"], "revoked");
+}

@@ -37,6 +37,8 @@ enum Step {
     PutBack,
     PutBackWithAnchor,
     PutBackBackup,
+    /// `login.db` is lost, and its anchor stays.
+    LoseFile,
     /// `dta restore` of the backup, or of the `login.db` that is in place.
     RestoreBackup,
     RestoreInPlace,
@@ -72,6 +74,8 @@ fn a_rollback_of_sqlite_raises_the_alarm() {
         ("a backup by hand, after a kill", &[BackUp, Change, KillOne, PutBackBackup, StartOne], Alarm),
         ("a lost restriction", &[BackUp, Change, Restrict, KillOne, PutBackBackup, StartOne], Halt),
         ("dta restore", &[BackUp, Change, StopOne, RestoreBackup, StartOne], Restored),
+        ("dta restore, after a restriction was lost with the file",
+            &[BackUp, Change, Restrict, StopOne, LoseFile, RestoreBackup, StartOne], Halt),
         ("limit: the whole directory", &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, StartOne], Quiet),
         ("the whole directory, and dta restore",
             &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, RestoreInPlace, StartOne], Restored),
@@ -297,6 +301,7 @@ impl Deployment {
                 copy(instance.path("copy.anchor"), anchor);
             }
             PutBackBackup => copy(instance.path(&backup), instance.path(DATABASE)),
+            LoseFile => fs::remove_file(instance.path(DATABASE)).unwrap(),
             RestoreBackup => {
                 instance.empty_postgres();
                 instance.run(&format!("user restore {backup}")).ok();

@@ -552,7 +552,10 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
     let refusal = login.sh(restore).failed(1);
     assert_output_contains(&refusal, "Never restore a key that was stolen");
     assert_output_contains(&refusal, "--unverified");
-    login.sh(&format!("{restore} --unverified")).ok();
+    // Only the D-TAs are to remember the revocation.
+    login
+        .sh(&format!("{restore} --unverified --discard-restrictions"))
+        .ok();
 
     login.start();
     assert_output_contains(login.findings("logs"), "as the customer localhost at west;");

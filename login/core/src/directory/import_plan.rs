@@ -529,7 +529,9 @@ fn identify_users<'u>(
             Some(user) if user.is_unlisted() => Err(format!(
                 "the imported entry {} may be a different person from the existing user with that name, who had \
                  left the list, and no stable id matches them. If it is a different person, remove the existing \
-                 user with `dta user remove`. Otherwise run `dta user enable`, and import again",
+                 user with `dta user remove`. Otherwise run `dta user enable`, which declares that it is the same \
+                 person, and brings that person's devices and `sub` back. Then import again. Until you know, \
+                 --keep-going imports the other entries",
                 user.name
             )),
             Some(user) if may_be_another(user, person) => Err(format!(

@@ -78,6 +78,26 @@ impl<'a> DeviceLineage<'a> {
         line
     }
 
+    /// The ended devices that can still be reported as lost: none of the owner's devices has their label, but some are in
+    /// their line. A thief may have replaced such a device. Of namesakes with the same line, only the newest counts.
+    pub fn ended_with_heirs(&self) -> Vec<&'a DeviceView> {
+        let shown = self
+            .devices
+            .iter()
+            .filter(|one| one.state.is_shown_to_owner());
+        let labels: HashSet<_> = shown.map(|one| &one.label).collect();
+
+        let mut seen = HashSet::new();
+        let ended = self.devices.iter().rev().filter(|device| {
+            !labels.contains(&device.label) && {
+                let heirs = self.ending_with(device.identity, None);
+                let heirs = Vec::from_iter(heirs.iter().map(|one| one.identity));
+                !heirs.is_empty() && seen.insert((device.label.clone(), heirs))
+            }
+        });
+        ended.collect()
+    }
+
     /// The device from which this one was added.
     pub fn parent(&self, device: &DeviceView) -> Option<&'a DeviceView> {
         self.by_id.get(&device.added_by.device()?).copied()

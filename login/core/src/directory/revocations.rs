@@ -73,8 +73,10 @@ impl LoginContext<'_> {
                     .filter(|one| may_end(one))
                     .map(|one| one.identity)
                     .collect()
-            } else {
+            } else if reason == DeviceEndReason::Replaced {
                 find_devices(user, &all, wanted)?
+            } else {
+                find_lost_devices(user, &all, wanted)?
             };
 
             let kept = &find_devices(user, &all, keep)?;
@@ -516,17 +518,39 @@ impl LoginContext<'_> {
 }
 
 /// The one device among `all` of the user's that each entry of `wanted` means, by its label or the start of its identity.
-pub(super) fn find_devices(
+pub fn find_devices(user: &User, all: &[DeviceView], wanted: &[String]) -> Result<Vec<DeviceId>> {
+    find_with_fallback(user, all, &[], wanted)
+}
+
+/// Like [`find_devices`], but a label may also mean a device that [has ended and left others](DeviceLineage::ended_with_heirs).
+pub fn find_lost_devices(
     user: &User,
     all: &[DeviceView],
     wanted: &[String],
 ) -> Result<Vec<DeviceId>> {
+    find_with_fallback(
+        user,
+        all,
+        &DeviceLineage::new(all).ended_with_heirs(),
+        wanted,
+    )
+}
+
+fn find_with_fallback(
+    user: &User,
+    all: &[DeviceView],
+    fallback: &[&DeviceView],
+    wanted: &[String],
+) -> Result<Vec<DeviceId>> {
     let mut chosen = Vec::new();
     for text in wanted {
-        let found = Vec::from_iter(all.iter().filter(|one| {
+        let mut found = Vec::from_iter(all.iter().filter(|one| {
             (may_end(one) && one.label == *text)
                 || (text.len() >= 4 && one.identity.to_string().starts_with(text))
         }));
+        if found.is_empty() {
+            found.extend(fallback.iter().copied().filter(|one| one.label == *text));
+        }
         let [one] = found[..] else {
             return Err(Error::Mistake(format!(
                 "{} of {} match {text:?}; `dta user show` lists their ids",

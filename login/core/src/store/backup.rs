@@ -41,6 +41,8 @@ pub struct LoginRestoreReport {
     pub replaced: Option<PathBuf>,
     /// What was carried over from it.
     pub carried_over: CarriedRestrictions,
+    /// A restriction may be lost, so nobody can sign in until the rollback alarm is acknowledged.
+    pub halts: bool,
 }
 
 impl LoginDatabase {
@@ -98,19 +100,32 @@ impl LoginDatabase {
             }
             store.rekey_rows(&store.key, settings)?;
 
-            match (restrictions, &previous_store) {
-                (NewerRestrictions::Keep, Some(newer)) => store.carry_restrictions_from(newer, now),
-                (NewerRestrictions::Keep, None) => Ok(CarriedRestrictions {
-                    users: Vec::new(),
-                    incomplete: previous.is_some(),
-                }),
-                (NewerRestrictions::Discard, _) => Ok(CarriedRestrictions::default()),
+            let mut carried = CarriedRestrictions::default();
+            if restrictions == NewerRestrictions::Keep {
+                let backed_up_at = store.last_used_at()?;
+                let mut has_all = store.last_restriction()? >= state_dir.anchored_restriction();
+                if let Some(replaced) = &previous_store {
+                    carried = store.carry_restrictions_from(replaced, backed_up_at, now)?;
+                    has_all |= !carried.incomplete
+                        && replaced
+                            .has_anchored_restrictions(&state_dir)
+                            .unwrap_or(false);
+                } else {
+                    carried.incomplete = previous.is_some();
+                }
+
+                if !has_all {
+                    store.mark_rolled_back(settings, now, backed_up_at, true)?;
+                }
             }
+            store.forget_restriction_numbers()?;
+            Ok(carried)
         })?;
         drop(previous_store);
         drop(previous);
 
         let users = store.count_enabled_users()?;
+        let halts = store.rollback_alarm()?.is_some_and(|alarm| alarm.halts);
         let generation = store.generation()?;
 
         if let Some(server) = location.server {
@@ -133,6 +148,7 @@ impl LoginDatabase {
             verified,
             replaced,
             carried_over,
+            halts,
         })
     }
 

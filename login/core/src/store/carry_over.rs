@@ -26,6 +26,9 @@ pub struct CarriedRestrictions {
     pub users: Vec<String>,
     /// Whether the replaced database, or a part of it, could not be read.
     pub incomplete: bool,
+    /// The replaced database is older than the backup, as after a restore of the wrong one. What it lacks may then be
+    /// rights that were granted later, and only the operator can tell those from restrictions.
+    pub from_older: bool,
 }
 
 /// What the replaced database says about one user of the backup.
@@ -38,13 +41,17 @@ struct NewerUser {
 }
 
 impl LoginStore<'_> {
-    /// The caller has the exclusive lock.
+    /// `backed_up_at` is the time of this backup's last event. The caller has the exclusive lock.
     pub(super) fn carry_restrictions_from(
         &self,
         replaced: &LoginStore<'_>,
+        backed_up_at: Option<Seconds>,
         now: Seconds,
     ) -> Result<CarriedRestrictions> {
-        let mut carried = CarriedRestrictions::default();
+        let mut carried = CarriedRestrictions {
+            from_older: backed_up_at.is_some_and(|time| replaced.has_missed(time).unwrap_or(false)),
+            ..CarriedRestrictions::default()
+        };
         let mut after = String::new();
         while let page = self.users_after(&after)?
             && let Some(last) = page.last()
@@ -65,6 +72,13 @@ impl LoginStore<'_> {
             }
         }
         Ok(carried)
+    }
+
+    /// Whether this database lacks the events of that second, although they cannot have expired.
+    fn has_missed(&self, time: Seconds) -> Result<bool> {
+        let sql = "SELECT max(at) FROM event WHERE at <= ?1";
+        let last: Option<Seconds> = self.query_value(sql, &[&time])?;
+        Ok(last.is_some_and(|last| last < time))
     }
 
     fn newer_user(&self, old: &User) -> Result<NewerUser> {

@@ -78,6 +78,13 @@ impl LoginDatabase {
 
         let store = database.store(settings)?;
         store.verify_all_rows()?;
+        if store.last_restriction()? == 0 {
+            // The database is new, restored or upgraded, so no earlier copy is known to have its restrictions.
+            store.atomically(|| {
+                store.note_restriction();
+                Ok(())
+            })?;
+        }
         store.write_rollback_mark()?;
         drop(store);
         Ok((database, found))

@@ -2,12 +2,15 @@
 //!
 //! Each restriction gets a generation of its own, and the anchor keeps that of the last one. Sign-ins, which are nearly
 //! all commits, pay nothing for this.
+//!
+//! Whenever the database may differ in its restrictions from all earlier copies, its whole state counts as one more: after
+//! a rollback that halts, and at the first start after a restore or an upgrade.
 
 use serde::{Deserialize, Serialize};
 
 use super::LoginStore;
 use super::rollback_marks::{GenerationGap, MAX_GAPS};
-use super::state_dir::DatabaseAnchor;
+use super::state_dir::{DatabaseAnchor, LoginStateDir};
 use crate::Result;
 use crate::cluster_members::STOPPED;
 
@@ -15,7 +18,7 @@ const RESTRICTIONS_ROW: &str = "restrictions";
 
 #[derive(Default, Serialize, Deserialize)]
 struct RestrictionHistory {
-    /// The generation of the last restriction.
+    /// The generation of the last restriction. 0 until a start has numbered the database's state.
     last: i64,
     /// The generations that rollbacks have lost without stopping the sign-ins. A verifier that was down may know better.
     lost: Vec<GenerationGap>,
@@ -49,6 +52,30 @@ impl LoginStore<'_> {
 
     pub(super) fn last_restriction(&self) -> Result<i64> {
         Ok(self.restriction_history()?.last)
+    }
+
+    /// Counts the database's state as a restriction, so that every earlier copy halts. The caller has the exclusive lock,
+    /// has raised the generation above the anchors, and anchors the result.
+    pub(super) fn supersede_earlier_copies(&self) -> Result<()> {
+        self.raise_generation_above(self.last_restriction()?)?;
+        let history = RestrictionHistory {
+            last: self.generation()?,
+            lost: Vec::new(),
+        };
+        self.put_instance_value(RESTRICTIONS_ROW, &history)
+    }
+
+    /// For a restore. The next start numbers the database's state, because only then has PostgreSQL's generation leapt.
+    /// Until then, the anchor keeps the restriction that it has.
+    pub(super) fn forget_restriction_numbers(&self) -> Result<()> {
+        self.raise_generation_above(self.last_restriction()?)?;
+        self.put_instance_value(RESTRICTIONS_ROW, &RestrictionHistory::default())
+    }
+
+    /// Whether this `login.db` has every restriction that the anchor in `state_dir` knows of.
+    pub(super) fn has_anchored_restrictions(&self, state_dir: &LoginStateDir) -> Result<bool> {
+        Ok(self.last_restriction()? >= state_dir.anchored_restriction()
+            || Some(self.generation()?) >= state_dir.anchored_generation())
     }
 
     /// Anchors a generation of PostgreSQL, whichever verifier has committed it, together with the last restriction.
@@ -93,11 +120,11 @@ impl LoginStore<'_> {
         }))
     }
 
-    /// Keeps `gaps` for the verifiers that have yet to see this rollback. Once sign-ins have stopped, none has more to tell.
-    pub(super) fn remember_loss(&self, gaps: Vec<GenerationGap>, has_halted: bool) -> Result<()> {
+    /// Keeps `gaps` for the verifiers that have yet to see this rollback.
+    pub(super) fn remember_loss(&self, gaps: Vec<GenerationGap>) -> Result<()> {
         let mut history = self.restriction_history()?;
         history.lost.splice(..0, gaps);
-        history.lost.truncate(if has_halted { 0 } else { MAX_GAPS });
+        history.lost.truncate(MAX_GAPS);
         self.put_instance_value(RESTRICTIONS_ROW, &history)
     }
 

@@ -232,9 +232,14 @@ impl LoginStore<'_> {
         let before = self.generation()?;
         self.leap_generation(anchored)?;
 
-        let mut lost = self.gaps()?.skipped;
-        lost.insert(0, GenerationGap(before, self.generation()?));
-        self.remember_loss(lost, has_halted)?;
+        if has_halted {
+            // Once sign-ins have stopped, no other verifier has more to tell.
+            self.supersede_earlier_copies()?;
+        } else {
+            let mut lost = self.gaps()?.skipped;
+            lost.insert(0, GenerationGap(before, self.generation()?));
+            self.remember_loss(lost)?;
+        }
         self.forget_marks()
     }
 

@@ -86,11 +86,16 @@ impl LoginDatabase {
             } else {
                 store.verify_all_rows()?;
             }
-            if found == DatabaseStartupState::OlderCopy {
-                let halts = state_dir.anchored_restriction() > store.last_restriction()?;
+            let is_older = found == DatabaseStartupState::OlderCopy;
+            let last_restriction = store.last_restriction()?;
+            let halts = is_older && state_dir.anchored_restriction() > last_restriction;
+            if is_older {
                 store.mark_rolled_back(settings, now, store.last_used_at()?, halts)?;
             }
             store.raise_generation_above(state_dir.generation_floor())?;
+            if halts || last_restriction == 0 {
+                store.supersede_earlier_copies()?;
+            }
             store.deregister_all_verifiers(now)
         })?;
         state_dir.create_anchor(store.generation()?)?;

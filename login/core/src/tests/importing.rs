@@ -187,6 +187,8 @@ fn without_a_stable_id_only_an_operator_brings_a_leaver_back() {
             load(&fixture, returning),
             "entry jo may be a different person from the existing user with that name",
         );
+        assert_error_contains(load(&fixture, returning), "--keep-going");
+        assert_error_contains(load(&fixture, returning), "that person's devices");
         let skipped = keep_going(&fixture, returning).skipped;
         assert!(skipped[0].contains("`dta user enable`"), "{skipped:?}");
         assert_eq!(fixture.login().require_user("jo").unwrap(), leaver);

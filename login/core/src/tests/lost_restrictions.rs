@@ -289,3 +289,103 @@ fn a_restore_carries_over_what_a_damaged_database_still_shows_and_says_so() {
         "{carried:?}"
     );
 }
+
+#[test]
+fn a_copy_that_has_halted_the_sign_ins_halts_them_again() {
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol_user("ann", &["admins"]);
+    let old = fixture.dump();
+    DISABLE(&fixture, &phone);
+
+    for _ in 0..2 {
+        roll_back(&fixture, &old);
+        fixture.restart().unwrap();
+        assert_eq!(halts(&fixture), Some(true));
+    }
+}
+
+#[test]
+fn an_upgrade_does_not_halt_but_a_copy_from_before_it_does() {
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol_user("ann", &["admins"]);
+    let unnumber = "DELETE FROM site WHERE name = 'restrictions'";
+    fixture.execute_sql(unnumber);
+    let old = fixture.dump();
+    DISABLE(&fixture, &phone);
+    fixture.execute_sql(unnumber);
+
+    fixture.store = None;
+    let anchor = fs::read(fixture.path("login.anchor")).unwrap();
+    fs::write(fixture.path("login.anchor"), &anchor[..2 * 21]).unwrap();
+    assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+    assert_eq!(halts(&fixture), None);
+
+    roll_back(&fixture, &old);
+    fixture.restart().unwrap();
+    assert_eq!(halts(&fixture), Some(true));
+}
+
+#[test]
+fn a_copy_from_before_a_restore_halts_the_sign_ins() {
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol_user("ann", &["admins"]);
+    let (old, night) = (fixture.dump(), fixture.backup());
+    DISABLE(&fixture, &phone);
+
+    // PostgreSQL has no file to carry the restriction over from.
+    let restored = fixture.restore(&night, BackupTrust::Macs).unwrap();
+    assert_eq!(restored.halts, fixture.postgres.is_some());
+    fixture.restart().unwrap();
+    assert_eq!(halts(&fixture), restored.halts.then_some(true));
+
+    roll_back(&fixture, &old);
+    fixture.restart().unwrap();
+    assert_eq!(halts(&fixture), Some(true));
+}
+
+#[test]
+fn a_restore_halts_if_only_the_anchor_knows_of_a_later_restriction() {
+    use NewerRestrictions::{Discard, Keep};
+    for (case, change, restrictions, expected) in [
+        ("gone", DISABLE, Keep, true),
+        ("unreadable", DISABLE, Keep, true),
+        ("older", DISABLE, Keep, true),
+        ("gone", DISABLE, Discard, false),
+        ("gone", GO_ON, Keep, false),
+    ] {
+        let mut fixture = LoginFixture::on_sqlite();
+        let phone = fixture.enrol_user("ann", &["admins"]);
+        let night = fixture.backup();
+        change(&fixture, &phone);
+
+        fixture.database().truncate_wal().unwrap();
+        fixture.store = None;
+        match case {
+            "gone" => fs::remove_file(fixture.path("login.db")).unwrap(),
+            "older" => fixture.load_dump(&night),
+            _ => fixture.load_dump(b"no database"),
+        }
+
+        let restored = fixture.restore_with(&night, BackupTrust::Macs, restrictions);
+        assert_eq!(restored.unwrap().halts, expected, "{case}");
+        fixture.restart().unwrap();
+        assert_eq!(halts(&fixture), expected.then_some(true), "{case}");
+    }
+}
+
+#[test]
+fn a_restore_says_if_the_replaced_database_is_older_than_the_backup() {
+    let mut fixture = LoginFixture::on_sqlite();
+    let ann = fixture.enrol_user("ann", &[]).name.user();
+    let wrong = fixture.backup();
+    fixture.advance_clock(crate::DAY);
+    fixture.set_groups(ann, &["admins"]);
+    let right = fixture.backup();
+    fixture.advance_clock(crate::DAY);
+
+    for (backup, is_older) in [(&wrong, false), (&right, true)] {
+        let restored = fixture.restore(backup, BackupTrust::Macs).unwrap();
+        assert_eq!(restored.carried_over.from_older, is_older);
+        assert!(!restored.halts);
+    }
+}

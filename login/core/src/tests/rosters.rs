@@ -889,6 +889,59 @@ fn a_question_mark_or_an_accent_that_is_meant_stays() {
 }
 
 #[test]
+fn a_clean_name_is_told_from_its_misread_utf_8() {
+    for name in [
+        "MATÚŠ KOVAL",
+        "Jan VÍŠEK",
+        "ALEŠ KNÍŽEK",
+        "MATÚŠ Tomáš",
+        "Tomáš’s team",
+        "ĽUBOŠ KRÍŽ",
+        "RÓŻA ŁĘCKA",
+        "JÓZEF GÓRSKI",
+        "ÇAĞRI ÖZTÜRK",
+        "GÜL ÇÖL",
+        "ÅSA SJÖSTRÖM",
+        "SØREN KJÆR",
+        "ÞÓRÐUR MÄÄTTÄ",
+        "ANDRÉ’S SŒUR",
+        "RENÉ’S",
+        "Strauß’ Team",
+        "JOÃO CONCEIÇÃO",
+        "Nguyễn",
+        "Ștefan",
+        "Иван",
+        "Νίκος",
+        "山田",
+    ] {
+        let list = |name: &str| format!("name,full_name\njo,{name}\n");
+        assert_eq!(people(&list(name)), format!("jo||||{name}"));
+    }
+
+    for name in [
+        "MATÚŠ",
+        "VÍŠEK",
+        "RÓŻA",
+        "ÇAĞRI",
+        "SØREN",
+        "ANDRÉ",
+        "JOÃO",
+        "Nguyễn",
+        "Ștefan",
+        "Иван",
+        "Νίκος",
+        "山田",
+    ] {
+        // A first byte that is no UTF-8 has the rest read as Windows-1252.
+        let bytes = [b"\xe9 ".as_slice(), name.as_bytes()].concat();
+        let misread = base::text::decode(&bytes).unwrap().replace("é ", "");
+        let list = format!("name,full_name\njo,{misread}\n");
+        let message = read(list.as_bytes(), None).unwrap_err().concat();
+        assert!(message.contains("was corrupted"), "{name}: {message}");
+    }
+}
+
+#[test]
 fn groups_that_are_addresses_may_be_joined_by_spaces() {
     for (cell, groups) in [
         ("a@x.example  b@x.example", "a@x.example+b@x.example"),

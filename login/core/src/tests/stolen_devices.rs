@@ -436,3 +436,28 @@ fn an_administrator_keeps_a_device_only_with_a_fresh_pin_and_never_their_own() {
     fixture.advance_clock(crate::access::FRESH_PIN_WINDOW);
     assert_refusal(keep(&kim), LoginRefusal::StaleRequest);
 }
+
+#[test]
+fn a_stolen_device_that_its_thief_has_ended_can_still_be_reported() {
+    for (as_lost, by_owner) in [(true, false), (false, false), (true, true)] {
+        let fixture = LoginFixture::new();
+        let laptop = fixture.first_device("laptop");
+        let phone = fixture.add_labelled(&laptop, "phone").unwrap();
+        let phone = fixture.succeed(&phone, "phone").unwrap();
+        fixture.add_labelled(&phone, "spare").unwrap();
+        let tablet = fixture.add_labelled(&phone, "tablet").unwrap();
+        (fixture.remove_at(&tablet, phone.name.id(), as_lost, &[])).unwrap();
+        fixture.add_labelled(&tablet, "thief").unwrap();
+
+        let (ann, label) = (fixture.user("ann"), ["phone".to_owned()]);
+        let report = || fixture.login().revoke(&ann, &label, DeviceEndReason::Lost);
+        assert_error_contains(fixture.login().keep_devices(&ann, &label), "0 devices");
+        if by_owner {
+            (fixture.remove_at(&laptop, tablet.name.id(), true, &[])).unwrap();
+        } else {
+            report().unwrap();
+        }
+        assert_eq!(fixture.shown_labels(), ["laptop"]);
+        assert_error_contains(report(), "0 devices");
+    }
+}

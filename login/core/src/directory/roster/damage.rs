@@ -89,8 +89,7 @@ fn has_foreign_run(text: &str) -> bool {
 
 /// Whether the text is UTF-8 that was read as Windows-1252, such as `JÃ¶rg`.
 fn is_misread_utf_8(text: &str) -> bool {
-    // These two end words, and would pass for UTF-8 before a closing quotation mark.
-    if text.is_ascii() || text.contains(['É', 'ß']) {
+    if text.is_ascii() {
         return false;
     }
 
@@ -98,10 +97,38 @@ fn is_misread_utf_8(text: &str) -> bool {
         true => u8::try_from(c).ok(),
         false => WINDOWS_1252_BYTES.get(&c).copied(),
     };
-    let bytes: Option<Vec<u8>> = text.chars().map(byte_of).collect();
-    bytes.is_some_and(|bytes| match str::from_utf8(&bytes) {
-        Ok(_) => true,
+    let Some(bytes) = text.chars().map(byte_of).collect::<Option<Vec<u8>>>() else {
+        return false;
+    };
+    let decoded = match str::from_utf8(&bytes) {
+        Ok(decoded) => decoded.into(),
         // The last byte may have read as a blank or a soft hyphen, which was trimmed.
-        Err(error) => error.error_len().is_none() && !bytes[..error.valid_up_to()].is_ascii(),
-    })
+        Err(error) if error.error_len().is_none() => {
+            String::from_utf8_lossy(&bytes[..error.valid_up_to()])
+        }
+        Err(_) => return false,
+    };
+
+    let padded = Vec::from_iter(format!(" {decoded} ").chars());
+    (padded.windows(3)).any(|three| fits_its_word(three[1], [three[0], three[2]]))
+}
+
+/// Whether somebody may have written this character beyond ASCII between these neighbours. Clean text can be valid UTF-8
+/// by chance, as `ÚŠ` in `MATÚŠ` is, but it then gives a combining mark or a lone letter of another script.
+fn fits_its_word(c: char, neighbours: [char; 2]) -> bool {
+    let block = |c: char| u32::from(c) >> 8;
+    match c {
+        '\0'..='\x7f' => false,
+        // The Latin letters of today's languages, and punctuation.
+        '\u{80}'..='ſ' | 'Ơ'..='ư' | 'Ș'..='ț' | 'ə' | 'Ḁ'..='ỿ' | '\u{2000}'..='\u{20bf}' => {
+            true
+        }
+        // An alphabet's letter has another beside it.
+        _ if c.len_utf8() == 2 => {
+            let is_alike = |other: &char| other.is_alphabetic() && block(*other) == block(c);
+            c.is_alphabetic() && neighbours.iter().any(is_alike)
+        }
+        // An ideograph can be a word by itself.
+        _ => !neighbours.iter().any(char::is_ascii_alphabetic),
+    }
 }
