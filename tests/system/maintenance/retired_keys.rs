@@ -202,9 +202,13 @@ fn a_continued_log_records_the_approvers_again_after_an_undone_reshare() {
     reshare(&east).failed(1);
     east.servers.clear();
 
-    east.sh("dta restore ../copy --root . --replace --accept-older --yes")
-        .failed(WAITING);
-    let restored = json(east.sh("grep -a undone_epoch var/lib/dta/east/audit/journal"));
+    // The backups on this machine are lost, but its log is not.
+    let undone = east.sh(&format!(
+        "rm -r {FOLDER}/*; dta restore ../copy --root . --replace --accept-older --yes"
+    ));
+    assert_output_contains(undone.failed(WAITING), "the reshare to epoch 2 is undone");
+    let restored =
+        json(east.sh("dta audit show --log var/lib/dta/east/audit --json | grep undone_epoch"));
     assert_ne!(restored["index"], 0, "{restored}");
     assert_eq!(restored["powers"]["approvers"]["m"], 0, "{restored}");
 }
