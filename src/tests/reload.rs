@@ -184,7 +184,7 @@ fn a_reload_applies_or_names_each_key_of_each_configuration() {
             third_factor = true
             mail_recovery = true
             mails_per_hour = 7
-            require_proof = true
+            require_proof = false
             stock_clients = true
             stock_customer = 'new'
             stock_server_share = 'new'

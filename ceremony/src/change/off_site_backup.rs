@@ -11,6 +11,7 @@ use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::operator::{DestroyedKey, KeyPendingDestruction, OperatorOp, StatusReport};
 use quorum::Manifest;
+use serde::de::IgnoredAny;
 use wire::ProblemType;
 
 /// Backs an instance up, and copies its folder off-site. The program sets this at its start, because the crate that
@@ -103,8 +104,7 @@ impl OffSiteArgs {
     /// Proves that the off-site backup works and is current. Call it just before the commit.
     pub(super) fn clear_commit(self, socket: &OperatorSocketArgs) -> Result<CommitClearance> {
         // An authority of release 0.9.0 knows no waiver, and destroys the key at once.
-        let checked =
-            socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck { max_age: None })?;
+        let checked = socket.try_call::<IgnoredAny>(OperatorOp::OffSiteCheck { max_age: None })?;
         let keeps_keys = !checked.is_err_and(|problem| problem.kind() == ProblemType::Malformed);
         if self.without_off_site_backup {
             return Ok(CommitClearance {
@@ -190,7 +190,7 @@ fn copy_off_site(socket: &OperatorSocketArgs) -> Result {
         Some((instance, back_up)) => back_up(&instance)?,
         None => OffSiteCopier::ThisCommand,
     };
-    let check = |max_age| socket.try_call::<StatusReport>(OperatorOp::OffSiteCheck { max_age });
+    let check = |max_age| socket.try_call::<IgnoredAny>(OperatorOp::OffSiteCheck { max_age });
     if copier == OffSiteCopier::ThisCommand {
         return check(None)?.map(drop).map_err(problem_error);
     }

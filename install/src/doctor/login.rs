@@ -345,7 +345,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::StockClients,
                 "`stock_clients` is on, but no application accepts MIRACL's client",
-                "run `dta app set ID --stock` for each application that uses it, or turn `stock_clients` off",
+                "run `dta app set ID --stock=true` for each application that uses it, or turn `stock_clients` off",
             );
         }
 

@@ -439,7 +439,11 @@ impl<'a> ReshareAttempt<'a> {
         let plan = plan::parse_plan(&text).map_err(refused)?;
         plan.check_against(dealt.chain.current())?;
 
+        // Anybody can sign a change, but a holder's tool counts only those whom the plan lists.
         let sign = |key: &HolderSecrets| {
+            plan.approval
+                .as_ref()?
+                .approver_with(key.public().sign_key)?;
             SignedApproval::sign(&plan, key.name(), key.signing_key(), now()).ok()
         };
         let mut approvals = Vec::from_iter(self.operator.keys().filter_map(sign));
