@@ -161,7 +161,9 @@ impl PageScenario {
     fn reshare(&mut self) {
         let plan = self.write_reshare_plan(&self.holders[CHLOE].public);
         let plan = file(&self.dta, "reshare.toml", with_approvers(&plan));
-        let [first, second] = [ANNA, BEN].map(|who| self.approve(who, &plan));
+        let fingerprint = self.holders[CHLOE].fingerprints[0].1.clone();
+        let expected = ["east: 2 of 3 holders unlock", &fingerprint];
+        let [first, second] = [ANNA, BEN].map(|who| self.approve(who, &plan, &expected));
         let open = [
             "ceremony",
             "reshare",
@@ -218,12 +220,13 @@ impl PageScenario {
     }
 
     /// Returns the flag that passes the approval.
-    fn approve(&mut self, who: usize, plan: &Path) -> String {
+    fn approve(&mut self, who: usize, plan: &Path, expected: &[&str]) -> String {
         let holder = &self.holders[who];
         let shown = read_plan(&mut self.browser, plan, &holder.key, &holder.passphrase);
         let shown = shown.unwrap().text;
-        assert_contains(&shown, "east: 2 of 3 holders unlock");
-        assert_contains(&shown, &self.holders[CHLOE].fingerprints[0].1);
+        for text in expected {
+            assert_contains(&shown, text);
+        }
 
         self.browser.submit(&[]).unwrap();
         let approval = self.browser.save("your approval", &holder.folder);
@@ -289,9 +292,20 @@ impl PageScenario {
     }
 
     fn change_hsms(&mut self, verb: &str, plan: &Path, socket: &str, signers: [usize; 2]) {
+        // The approvers of the reshare are in force, although this plan does not list them.
+        let unlisted = ["This plan does not list your key"];
+        let [first, second] = [ANNA, BEN].map(|who| self.approve(who, plan, &unlisted));
         with_file(
             &self.dta,
-            &["hsm", verb, "--open", "--minutes=60", socket],
+            &[
+                "hsm",
+                verb,
+                "--open",
+                "--minutes=60",
+                socket,
+                &first,
+                &second,
+            ],
             plan,
         );
         let request = request(&self.dta, &["hsm", verb, "--request", "--out"]);
