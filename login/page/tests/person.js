@@ -31,7 +31,11 @@ async function tabTo(name, key) {
   if (key) await desktop.keyboard.press(key);
 }
 const choose = (name) => tabTo(name, 'Enter');
-const tap = (name) => phone.getByRole('button', { name, exact: true }).tap();
+async function tap(name) {
+  // The page ignores the second tap of a double tap, and a person reads before the next one.
+  await phone.waitForTimeout(600);
+  await phone.getByRole('button', { name, exact: true }).tap();
+}
 async function pad(text, pin, button) {
   await sees(phone, text);
   for (const sign of pin) await phone.locator('.pad').getByText(sign).tap();
