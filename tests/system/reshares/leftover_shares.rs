@@ -13,7 +13,9 @@ fn after_one_turn(plan: &ReshareDriver<'_>) -> Pty {
     let dta = plan.dta;
     let arguments = plan.arguments();
     let words = arguments.iter().map(String::as_str);
-    let words = Vec::from_iter(words.filter(|word| !word.contains("passphrase")));
+    let words = Vec::from_iter(
+        words.filter(|word| !word.contains("passphrase") && !word.starts_with("--fingerprint")),
+    );
 
     let mut terminal = dta.on_terminal("vt100", &words);
     terminal.answer("Passphrase for", PASSPHRASE);

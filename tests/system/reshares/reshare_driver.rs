@@ -183,7 +183,7 @@ impl<'a> ReshareDriver<'a> {
         let holder_key = self.key(number);
         let passphrase_file = self.dta.arg("passphrase");
         self.dta.operator(&format!(
-            "unlock --share {share:?} --holder-key {holder_key:?} \
+            "unlock --yes --share {share:?} --holder-key {holder_key:?} \
              --passphrase-file {passphrase_file:?}"
         ))
     }

@@ -86,7 +86,9 @@ fn live(events: Vec<ScenarioEvent>, rng: &mut SeededRng) {
         if event != ScenarioEvent::Renew {
             // The customer makes the changes of a split, and these machines have no timer.
             is_backed_up = ![ScenarioEvent::Split, ScenarioEvent::FinishSplit].contains(&event);
-            is_copied = false;
+            // A change that retires a seal key copies itself, but a copy that began earlier then records its own backup.
+            is_copied =
+                fate != 0 && [ScenarioEvent::Reshare, ScenarioEvent::RemoveHsm].contains(&event);
         }
 
         match fate {

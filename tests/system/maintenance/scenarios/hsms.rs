@@ -140,7 +140,7 @@ fn the_machine_is_lost_with_the_active_hsm_after_the_spare_has_got_a_new_pin() {
         .east
         .sh(&format!("{RESTORE_FROM_OFF_SITE} --root . --yes"))
         .stderr;
-    assert_output_contains(refusal, &format!("or {LABEL} (serial"));
+    assert_output_contains(refusal, &format!("of the token {LABEL} (serial"));
     scenario.restore(&format!(
         "{RESTORE_FROM_OFF_SITE} --token-label {LABEL} --pin-file ../safe/etc/dta/{SECOND}/pin"
     ));

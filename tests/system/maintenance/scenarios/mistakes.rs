@@ -106,8 +106,6 @@ impl LossScenario {
         );
         let mut terminal = Pty::start(place, &line);
 
-        // The last customer is in no copy yet.
-        terminal.answer("Reshare anyway?", "y");
         for (prompt, answer) in &dialogue[..last] {
             terminal.answer(prompt, answer);
         }
