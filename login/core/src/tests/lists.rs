@@ -69,6 +69,7 @@ fn between<'t>(text: &'t str, start: &'t str, end: char) -> impl Iterator<Item =
 fn every_language_has_every_text_with_the_same_blanks() {
     let scripts = concat!(
         include_str!("../../../page/web/page.js"),
+        include_str!("../../../page/web/device-list.js"),
         include_str!("../../../page/web/phone.js"),
         include_str!("../../../page/web/sessions.js"),
         include_str!("../../../page/web/view.js"),
@@ -94,6 +95,8 @@ fn every_language_has_every_text_with_the_same_blanks() {
                 "mail.invitation.body",
                 "mail.device.subject",
                 "mail.device.body",
+                "mail.pin.subject",
+                "mail.pin.body",
             ])
             .map(str::to_owned),
     );
