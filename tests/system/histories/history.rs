@@ -132,7 +132,14 @@ impl History {
     pub(super) fn end(&mut self) {
         self.take(Step::Restart);
         self.operate(Operation::Backup, Luck::Good).ok();
-        if self.operate(Operation::Reshare, Luck::Good).code != 0 {
+
+        // A change of HSMs has outdated the plan of an unfinished reshare, and the operator follows the remedy.
+        let mut reshare = self.operate(Operation::Reshare, Luck::Good);
+        if printed(&reshare).contains("--cancel` and begin again") {
+            self.operate(Operation::Cancel, Luck::Good).ok();
+            reshare = self.operate(Operation::Reshare, Luck::Good);
+        }
+        if reshare.code != 0 {
             self.take(Step::Answer);
             self.operate(Operation::Reshare, Luck::Good).ok();
         }
