@@ -92,18 +92,3 @@ pub use revoke::{DtaAnswer, DtaRevocations};
 pub use rollback_detection::{LogConsistencyError, MissingProof, ResponseKeyError, checkpoints_in};
 pub use tickets::{DeviceTickets, TicketRequest};
 pub use wire::api::{IdentityHex, KeyRole, KeyVersion, PermitDate, Suite};
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{
-    CapabilitySurvey as Survey, CombinedPermitChunk as Chunk, CustomerChangeNotice as News,
-    CustomerLogPage as Page, DeviceShareOptions as ForDevice, DeviceTickets as Tickets,
-    DtaAnswer as Answered, DtaCapabilities as Offer, DtaGroup as Group, DtaKeyVersion as KeyOf,
-    DtaRevocations as Revocations, DtaSelection as Source, EncryptedClientShare as SealedShare,
-    IssuedShare as Issued, KeyCombinations as Together, KeyRole as Role, KeySelection as Which,
-    LogConsistencyError as LogError, LogFollower as Follower, MAX_SYNCED as MOST_SYNCED,
-    MissingProof as Unproved, RequestRecord as Note, RequestRecordFiles as NoteFiles,
-    RequestRecordIndex as NoteIndex, RequestRecordStore as Notebook, RetryPolicy as Retry,
-    RevocationNotice as Revoked, RevocationSyncReport as Synced, SurveyWait as Wait,
-    TicketRequest as TicketOrder,
-};

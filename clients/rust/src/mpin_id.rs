@@ -115,10 +115,6 @@ fn check_name(name: &str) -> Result<(), MpinIdError> {
     Ok(())
 }
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::MAX_NAME_LEN as MAX_NAME;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -144,7 +144,3 @@ pub enum InvalidCheckpointError {
     #[error("its text does not consist of an origin, a size and a root")]
     Body,
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::InvalidCheckpointError as CheckpointFault;

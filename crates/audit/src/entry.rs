@@ -452,10 +452,6 @@ impl<'a> EntryEnvelope<'a> {
     }
 }
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::EntryFormatError as EntryFault;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -411,7 +411,3 @@ impl JournalReader {
         Ok(false)
     }
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{BadEntryError as BadEntry, JournalRecordError as Fault};

@@ -103,12 +103,3 @@ pub use tile_reader::TileError;
 pub use tree::TreeHead;
 pub use verifier_key::{VerifierKey, VerifierKeyError};
 pub use writer::BATCH_TIMEOUT;
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{
-    BadEntryError as BadEntry, CanonicalJsonError as NotCanonical, EntryFormatError as EntryFault,
-    InvalidCheckpointError as CheckpointFault, JournalHeaderError as HeaderFault,
-    JournalRecordError as Fault, LogOrigin as Origin, RecordFramingError as FrameFault,
-    SignedNoteError as NoteError, journal_reader as reader,
-};

@@ -51,7 +51,3 @@ pub enum SignedNoteError {
     #[error("its signature does not verify: it was changed, or another key signed it")]
     WrongSignature,
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::SignedNoteError as NoteError;

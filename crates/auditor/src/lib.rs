@@ -32,9 +32,3 @@ pub use restore_tiles::{RestoreTilesError, restore_tiles};
 pub use verify::{LogVerifyOptions, LogVerifyReport, OutdatedCheckpoint, verify};
 pub use verify_error::LogVerifyError;
 pub use witness::{CosignatureError, WitnessError, WitnessKey, WitnessKeyError, WitnessSecret};
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{
-    BuildProofError as ProveError, InvalidProofError as ProofError, LogVerifyError as VerifyError,
-};

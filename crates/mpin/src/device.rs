@@ -204,7 +204,3 @@ pub enum DeviceError {
     #[error("cannot generate a scalar for the login")]
     Random(#[from] RandomError),
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{EphemeralScalar as Ephemeral, LoginFactors as Factors, TwoPassLogin as TwoPass};

@@ -289,7 +289,3 @@ fn scalar_from_u8<C: Curve>(number: u8) -> C::Scalar {
     bytes[31] = number;
     C::scalar_from_be_bytes(&bytes).expect("a byte is below the group order")
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::LagrangeWeight as Weight;

@@ -72,10 +72,3 @@ pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
 pub use unchecked_permit::UncheckedPermit;
-
-// Former names, which customers' programs may still use.
-#[cfg(feature = "login")]
-#[doc(hidden)]
-pub use self::{ChallengeScalar as Challenge, DeviceToken as Token, IdentityClaim as Claim};
-#[doc(hidden)]
-pub use self::{PointError as PointFault, ShareStatement as Statement};

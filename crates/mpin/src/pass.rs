@@ -52,7 +52,3 @@ impl<C: Curve> fmt::Debug for MachinePass<C> {
         write!(f, "Pass({})", hex::encode(self.to_compressed()))
     }
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::MachinePass as Pass;

@@ -420,7 +420,3 @@ impl LoginError {
         }
     }
 }
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{LoginVerdict as Login, MiraclDeviceKey as DeviceKey, MpinVerifier as Verifier};

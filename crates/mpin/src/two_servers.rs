@@ -322,11 +322,3 @@ debug_without_contents!(
     CountedLogin,
     ConfirmingLogin
 );
-
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{
-    ChallengedLogin as Challenged, ConfirmingLogin as Confirming, CountedLogin as Counted,
-    OpenedLogin as Opened, ServerPosition as Place, TwoServerVerifier as Server,
-    UncountedLogin as Uncounted,
-};

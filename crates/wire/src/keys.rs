@@ -429,9 +429,5 @@ fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyE
     Ok(Zeroizing::new(der))
 }
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{KeyFormatError as KeyForm, SignatureAlgorithm as Algorithm};
-
 #[cfg(test)]
 mod tests;

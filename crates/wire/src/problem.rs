@@ -184,9 +184,5 @@ pub struct ProblemParseError(String);
 
 const STANDARD_MEMBERS: [&str; 4] = ["type", "title", "status", "detail"];
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::ProblemParseError as NotAProblem;
-
 #[cfg(test)]
 mod tests;

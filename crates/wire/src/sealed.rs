@@ -231,9 +231,5 @@ impl From<InvalidRecipientError> for Problem {
 #[error("cannot decrypt the reply: it is for another key or request, or was altered")]
 pub struct ReplyDecryptionError;
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::{InvalidRecipientError as CannotSeal, ReplyDecryptionError as DoesNotOpen};
-
 #[cfg(test)]
 mod tests;

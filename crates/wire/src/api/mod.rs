@@ -101,13 +101,5 @@ pub fn share_proof_context(authority: &AuthorityIdHex, key: KeyVersion, suite: S
     format!("dta share proof v1\n{authority}\n{key}\n{suite}\n").into_bytes()
 }
 
-// Former names, which customers' programs may still use.
-#[cfg(unix)]
-#[doc(hidden)]
-pub use self::{
-    CustomerLimits as Limits, DailyLogCounts as DayCount, KeyRole as Role, NewLogCause as LogCause,
-    NewLogInfo as LogBeginning, PolicyOperation as Operation, ThresholdShareInfo as PartInfo,
-};
-
 #[cfg(test)]
 mod tests;

@@ -118,9 +118,5 @@ pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::ResponseKeyStatement as ResponseStatement;
-
 #[cfg(test)]
 mod tests;

@@ -221,9 +221,5 @@ impl TicketDigest {
     }
 }
 
-// Former names, which customers' programs may still use.
-#[doc(hidden)]
-pub use self::TicketGrant as Grant;
-
 #[cfg(test)]
 mod tests;
