@@ -324,7 +324,7 @@ fn lines_are_given_to_whoever_accepts_them() {
 }
 
 #[tokio::test]
-async fn a_hindrance_in_the_middle_of_a_stream_ends_it() {
+async fn a_stop_of_issuing_in_the_middle_of_a_stream_ends_it() {
     let authority = office();
     let (reply, _) = stream(&authority, &body(9, "")).await;
     authority.issuer.status().record_state_displaced(true);

@@ -444,7 +444,7 @@ fn a_signed_request_is_refused_if_its_sender_lost_the_right_while_it_waited() {
 }
 
 #[tokio::test]
-async fn nothing_is_issued_under_a_hindrance_or_without_a_durable_entry() {
+async fn nothing_is_issued_during_a_stop_or_without_a_durable_entry() {
     let authority = StateFixture::new().into_authority();
     let identity = "ab".repeat(32);
     let share = serde_json::json!({ "identity": identity });
