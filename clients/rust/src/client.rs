@@ -695,6 +695,11 @@ impl IssuingKeys {
         })
     }
 
+    /// In a group, the party of each D-TA that answered.
+    pub(crate) fn numbers(&self) -> Option<&[u8]> {
+        self.numbers.as_deref()
+    }
+
     /// The key versions, in the order of `customer.toml`.
     pub(crate) fn versions(&self) -> Vec<KeyVersion> {
         self.keys.iter().map(|key| key.key).collect()
@@ -721,18 +726,5 @@ pub(crate) fn dta_failure(dta: &DtaClient, source: DtaError) -> ClientError {
     ClientError::Dta {
         dta: dta.name().to_owned(),
         source: Box::new(source),
-    }
-}
-
-#[cfg(test)]
-impl IssuingKeys {
-    /// Keys whose shares are simply added.
-    pub(crate) fn adding_up_to(commitment: Commitment) -> Self {
-        Self {
-            suite: Suite::Ro,
-            commitment,
-            keys: Vec::new(),
-            numbers: None,
-        }
     }
 }

@@ -39,8 +39,6 @@ use crate::tickets::TicketRequest;
 
 pub(crate) use exchange::CallAuth;
 pub(crate) use log::fetch_proofs;
-#[cfg(test)]
-pub(crate) use permits::VerifiedPermit;
 pub(crate) use permits::{PermitPointCache, PermitStream, VerifiedChunk};
 
 /// The client for one configured D-TA.

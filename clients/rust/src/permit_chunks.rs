@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use mpin::{PermitChunkError, ProvenPermits};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use wire::api::{
@@ -11,9 +12,7 @@ use wire::api::{
 };
 
 use crate::capabilities::SurveyWait;
-use crate::client::{
-    CallPlan, CallTarget, Client, DayRange, IssuedShare, IssuingKeys, Permit, dta_failure,
-};
+use crate::client::{CallPlan, CallTarget, Client, DayRange, IssuedShare, Permit, dta_failure};
 use crate::dta::{PermitPointCache, PermitStream, VerifiedChunk, VerifiedIssuance};
 use crate::error::{ClientError, DtaError};
 use crate::group_call::{self, CallHealthCategory};
@@ -295,7 +294,26 @@ impl<'a> PermitChunks<'a> {
             }
         }
 
-        let permits = combine_permits(&keys, streams, dta_chunks, &revoked)?;
+        let proven: Vec<_> = dta_chunks.into_iter().map(|chunk| chunk.permits).collect();
+        let combined =
+            ProvenPermits::combine(&proven, keys.numbers()).map_err(|error| match error {
+                PermitChunkError::BadPermit { dta, source } => {
+                    dta_failure(&streams[dta].dta, source.into())
+                }
+                PermitChunkError::Combine(error) => error.into(),
+            })?;
+
+        let mut permits = Vec::new();
+        for ((identity, day), permit) in request.permits_of(request.first_chunk).zip(combined) {
+            if let Some(permit) = permit {
+                permits.push(Permit {
+                    identity,
+                    day,
+                    permit,
+                });
+            }
+        }
+
         Ok(keys.into_issued(CombinedPermitChunk {
             identities: request.identities_of(request.first_chunk).len(),
             permits,
@@ -312,7 +330,7 @@ async fn next_chunk(
 ) -> Result<VerifiedIssuance<VerifiedChunk>, DtaError> {
     let chunk = stream.next().await?;
     if is_group {
-        chunk.value.check_subgroups()?;
+        chunk.value.permits.check_subgroups()?;
     }
     Ok(chunk)
 }
@@ -323,81 +341,5 @@ fn is_cut<T>(result: &Result<T, DtaError>) -> bool {
         Err(DtaError::Cut { .. } | DtaError::Timeout(_)) => true,
         Err(DtaError::Broken { claim, .. }) => claim.kind().is_failure(),
         _ => false,
-    }
-}
-
-/// Combines the D-TAs' permits for each identity and day. Skips identities that any D-TA has revoked.
-fn combine_permits(
-    keys: &IssuingKeys,
-    streams: &[PermitStream],
-    dta_chunks: Vec<VerifiedChunk>,
-    revoked: &[RevocationNotice],
-) -> Result<Vec<Permit>, ClientError> {
-    let given = |chunk: VerifiedChunk| {
-        let permits = chunk.permits.into_iter();
-        permits.filter(|permit| !revoked.iter().any(|one| one.identity == permit.identity))
-    };
-    let mut columns: Vec<_> = dta_chunks.into_iter().map(given).collect();
-
-    let mut combined = Vec::new();
-    loop {
-        let row: Vec<_> = columns.iter_mut().filter_map(Iterator::next).collect();
-        let Some(first) = row.first() else {
-            return Ok(combined);
-        };
-
-        let identity = first.identity;
-        let day = first.day;
-        let together = row
-            .iter()
-            .all(|permit| (permit.identity, permit.day) == (identity, day));
-        if row.len() != columns.len() || !together {
-            return Err(ClientError::Permits);
-        }
-
-        let permits: Vec<_> = row.into_iter().map(|permit| permit.permit).collect();
-        let permit = keys.combine(permits.clone())?.check().map_err(|error| {
-            let mut parts = streams.iter().zip(&permits);
-            let found = parts.find(|(_, part)| part.check().is_err());
-            let (stream, _) = found.expect("points of a group add up to one of it");
-            dta_failure(&stream.dta, error.into())
-        })?;
-
-        combined.push(Permit {
-            identity,
-            day,
-            permit,
-        });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use mpin::{MasterSecret, UncheckedPermit};
-
-    use super::*;
-    use crate::dta::VerifiedPermit;
-
-    /// Each stream checks its own permits first, so no D-TA can bring this about.
-    #[test]
-    fn permits_are_added_only_if_each_dta_has_one_for_the_same_identity_and_day() {
-        let point = || <MasterSecret>::random().unwrap().commitment();
-        let permit = |(identity, day): (u8, u32)| VerifiedPermit {
-            identity: IdentityHex::from_bytes([identity; 32]),
-            day: PermitDate::from_day_number(day).unwrap(),
-            permit: UncheckedPermit::from_compressed(&point().to_compressed()).unwrap(),
-        };
-        let combine = |second| {
-            let chunks = [Some((1, 1)), second].map(|only| VerifiedChunk {
-                permits: Vec::from_iter(only.map(permit)),
-                revoked: Vec::new(),
-            });
-            combine_permits(&IssuingKeys::adding_up_to(point()), &[], chunks.into(), &[])
-        };
-
-        assert_eq!(combine(Some((1, 1))).unwrap().len(), 1);
-        for other in [Some((2, 1)), Some((1, 2)), None] {
-            assert!(matches!(combine(other), Err(ClientError::Permits)));
-        }
     }
 }

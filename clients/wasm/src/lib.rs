@@ -18,6 +18,8 @@
 #[cfg(not(feature = "page"))]
 mod login;
 #[cfg(not(feature = "page"))]
+mod permits;
+#[cfg(not(feature = "page"))]
 mod requests;
 
 use std::cell::RefCell;

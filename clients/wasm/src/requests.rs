@@ -7,7 +7,7 @@
 //! | `recipient SEED` | the X25519 public key derived from 32 random bytes |
 //! | `open SEED INFO ENC CIPHERTEXT` | the plaintext of a sealed reply |
 //! | `check-client-share SUITE COMMITMENT CONTEXT PROOF IDENTITY SHARE` | empty |
-//! | `check-permits SUITE COMMITMENT CONTEXT PROOF (IDENTITY DAY SHARE)...` | empty |
+//! | `combine-permits ENCODING SUITE DAYS IDENTITIES REPLY...` | the permits, or which reply is wrong: see `permits.rs` |
 //! | `check-server-share COMMITMENT SHARE` | empty |
 //! | `add-g1 ENCODING POINT...`, `add-g2 ENCODING POINT...` | the sum, in that encoding |
 //! | `interpolate-g1 ENCODING (NUMBER POINT)...`, and `interpolate-g2` alike | the whole, from the shares of t parties |
@@ -19,13 +19,10 @@
 use base::hpke::HpkePrivateKey;
 use base::text;
 use mpin::group::{Combine, check_group};
-use mpin::{
-    ClientShare, Commitment, Day, IdentityPoint, PermitPoint, ServerShare, ShareProof,
-    ShareStatement, Suite, TimePermit,
-};
+use mpin::{ClientShare, Commitment, IdentityPoint, ServerShare, ShareProof, ShareStatement};
 use zeroize::Zeroizing;
 
-use crate::login;
+use crate::{login, permits};
 
 pub(crate) type ZeroizingBytes = Zeroizing<Vec<u8>>;
 pub(crate) type HostResult<T = ZeroizingBytes> = Result<T, Box<dyn std::error::Error>>;
@@ -66,24 +63,21 @@ pub(crate) fn handle_request(request: &[u8]) -> HostResult {
             share,
         ] => {
             let point = IdentityPoint::hash(suite.parse()?, &identity.parse()?);
-            verify_proof(
-                pin,
-                context,
-                proof,
+            ShareProof::from_bytes(&decode_hex(proof)?)?.verify(
+                &parse_commitment(pin)?,
                 &[ShareStatement::client_share(&point, &parse_g1(share)?)],
-            )
+                &decode_hex(context)?,
+            )?;
+            Ok(ZeroizingBytes::default())
         }
-        ["check-permits", suite, pin, context, proof, rest @ ..] => {
-            let permits = rest
-                .chunks(3)
-                .map(|words| parse_permit(suite.parse()?, words))
-                .collect::<HostResult<Vec<_>>>()?;
-            let statements: Vec<_> = permits
-                .iter()
-                .map(|(point, permit)| ShareStatement::time_permit(point, permit))
-                .collect();
-            verify_proof(pin, context, proof, &statements)
-        }
+        [
+            "combine-permits",
+            encoding,
+            suite,
+            days,
+            identities,
+            rest @ ..,
+        ] => permits::combine_permits(encoding.parse()?, suite.parse()?, days, identities, rest),
         ["check-server-share", pin, share] => {
             parse_g2(share)?.verify(&parse_commitment(pin)?)?;
             Ok(ZeroizingBytes::default())
@@ -128,28 +122,6 @@ pub(crate) fn handle_request(request: &[u8]) -> HostResult {
     }
 }
 
-fn verify_proof(
-    pin: &str,
-    context: &str,
-    proof: &str,
-    statements: &[ShareStatement<'_>],
-) -> HostResult {
-    ShareProof::from_bytes(&decode_hex(proof)?)?.verify(
-        &parse_commitment(pin)?,
-        statements,
-        &decode_hex(context)?,
-    )?;
-    Ok(ZeroizingBytes::default())
-}
-
-fn parse_permit(suite: Suite, words: &[&str]) -> HostResult<(PermitPoint, TimePermit)> {
-    let [identity, day, share] = words else {
-        return Err("a permit has three words".into());
-    };
-    let point = PermitPoint::hash(suite, Day::new(day.parse()?), &identity.parse()?);
-    Ok((point, TimePermit::from_compressed(&decode_hex(share)?)?))
-}
-
 /// Reads pairs of a party's number and a point.
 fn parse_numbered<T>(words: &[&str], point: fn(&str) -> HostResult<T>) -> HostResult<Vec<(u8, T)>> {
     let pair = |words: &[&str]| match words {
@@ -165,7 +137,7 @@ fn derive_recipient(seed: &str) -> HostResult<HpkePrivateKey> {
     ))
 }
 
-fn parse_commitment(word: &str) -> HostResult<Commitment> {
+pub(crate) fn parse_commitment(word: &str) -> HostResult<Commitment> {
     Ok(Commitment::from_compressed(&decode_hex(word)?)?)
 }
 
@@ -199,7 +171,7 @@ mod tests {
             ("check-group 2 00 1 xy", "expected hex digits"),
             ("device 7b7d", "cannot parse the request"),
             ("check-pin 00", "has 96 bytes, found 1"),
-            ("check-permits RO 00 00 00 00", "three words"),
+            ("combine-permits compressed RO 1 00 -", "five words"),
             ("check-client-share BN 00 00 00 00 00", "is not a suite"),
         ] {
             let error = handle_request(request.as_bytes()).unwrap_err().to_string();

@@ -12,6 +12,7 @@
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
 //! | [`UncheckedPermit`] | permits whose subgroup check waits for their sum |
+//! | [`ProvenPermits`] | verifying and combining a chunk of permits from several D-TAs |
 //! | [`group`] | any t of k parties: dealing threshold shares of `s`, and interpolating what they issue |
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`pass`] | a share and a permit as a machine's pass |
@@ -41,6 +42,8 @@ mod master_secret;
 #[cfg(feature = "login")]
 pub mod pass;
 #[cfg(feature = "login")]
+mod permit_chunk;
+#[cfg(feature = "login")]
 mod pin;
 mod proof;
 mod random;
@@ -62,6 +65,8 @@ pub use identity::{Day, Identity, IdentityError};
 #[cfg(feature = "login")]
 pub use login::{ChallengeScalar, IdentityClaim, LoginPoint, OnePassLogin, ScalarError};
 pub use master_secret::{MasterSecret, MasterSecretError};
+#[cfg(feature = "login")]
+pub use permit_chunk::{PermitChunkError, ProvenPermits};
 #[cfg(feature = "login")]
 pub use pin::{DeviceToken, Pin, PinError, TokenError};
 pub use proof::{

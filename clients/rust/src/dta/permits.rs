@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
 use http::Method;
-use mpin::{Day, Identity, PermitPoint, ProofVersion, ShareStatement, UncheckedPermit};
+use mpin::{Day, Identity, PermitPoint, ProofVersion, ProvenPermits, UncheckedPermit};
 use wire::api::{
     IdentityHex, KeyVersion, NDJSON_MEDIA_TYPE, PermitChunk, PermitDate, RevokedIdentity, Suite,
-    TIME_PERMITS_PATH, TimePermitRequest,
+    TIME_PERMITS_PATH, TimePermitRequest, share_proof_context,
 };
 use wire::chunk_line::{ChunkError, ChunkLine, ChunkPosition, StreamLine};
 use wire::keys::VerifyingKey;
@@ -21,25 +21,11 @@ use crate::connection::{BodyLines, OutgoingRequest};
 use crate::error::DtaError;
 use crate::retry::RetryMode;
 
-/// One permit whose proof is verified. The subgroup check is deferred until the permits are combined.
-pub(crate) struct VerifiedPermit {
-    pub(crate) identity: IdentityHex,
-    pub(crate) day: PermitDate,
-    pub(crate) permit: UncheckedPermit,
-}
-
 /// One verified chunk.
 pub(crate) struct VerifiedChunk {
-    pub(crate) permits: Vec<VerifiedPermit>,
+    /// One place for each entry of [`TimePermitRequest::permits_of`].
+    pub(crate) permits: ProvenPermits,
     pub(crate) revoked: Vec<RevokedIdentity>,
-}
-
-impl VerifiedChunk {
-    /// The subgroup check of each permit.
-    pub(crate) fn check_subgroups(&self) -> Result<(), DtaError> {
-        let mut checks = self.permits.iter().map(|one| one.permit.check());
-        Ok(checks.try_for_each(|checked| checked.map(drop))?)
-    }
 }
 
 /// The points of the chunk that was checked last. The replies to one request share this cache, so that only the first
@@ -247,28 +233,27 @@ impl PermitStream {
             return Err(DtaError::OtherPermits);
         }
 
-        let mut permits = Vec::with_capacity(chunk.permits.len());
-        for issued in &chunk.permits {
-            permits.push(VerifiedPermit {
-                identity: issued.identity,
-                day: issued.day,
-                permit: UncheckedPermit::from_compressed(issued.share.as_bytes())?,
-            });
+        let mut issued = chunk.permits.iter().peekable();
+        let mut permits = Vec::new();
+        for place in self.request.permits_of(self.next) {
+            permits.push(
+                match issued.next_if(|one| (one.identity, one.day) == place) {
+                    Some(one) => Some(UncheckedPermit::from_compressed(one.share.as_bytes())?),
+                    None => None,
+                },
+            );
         }
 
+        let proof: &[u8] = match &chunk.proof {
+            Some(proof) => proof.as_bytes(),
+            None if chunk.permits.is_empty() => &[],
+            None => return Err(DtaError::NoProof),
+        };
+        let key = chunk.key;
         let points = self.points.get_or_hash(&self.request, self.next, pin.suite);
-        let asked = self.request.permits_of(self.next).zip(points.iter());
-        let points =
-            asked.filter_map(|((identity, _), point)| (!revoked(&identity)).then_some(point));
-        let pairs = points.zip(&permits);
-        let statements: Vec<_> = pairs
-            .map(|(point, permit)| ShareStatement::unchecked_permit(point, &permit.permit))
-            .collect();
-        if !statements.is_empty() {
-            self.dta
-                .check_proof(chunk.proof.as_ref(), chunk.key, &pin, &statements)?;
-        }
-        drop(statements);
+        let context = share_proof_context(&self.dta.pins.authority, key, pin.suite);
+        let permits = ProvenPermits::verify(&points, permits, proof, &pin.commitment, &context)
+            .map_err(|source| DtaError::Proof { key, source })?;
 
         Ok(VerifiedIssuance {
             value: VerifiedChunk {
