@@ -40,19 +40,28 @@ pub struct LoggedPermits<'a> {
     pub days: u32,
     /// The JSON array of their tags.
     identities: &'a str,
+    /// The JSON array of the tags that got no permits, or nothing.
+    revoked: &'a str,
 }
+
+/// In a JSON array, a tag takes 64 digits, two quotes, and a comma or bracket.
+const LISTED_TAG_LEN: usize = 67;
 
 impl LoggedPermits<'_> {
     /// How many identities got permits.
     pub fn identities(&self) -> usize {
-        // A tag takes 64 digits, two quotes, and a comma or bracket.
-        self.identities.len() / 67
+        self.identities.len() / LISTED_TAG_LEN
     }
 
     /// The tags of those identities.
     pub fn tags(&self) -> impl Iterator<Item = IdentityTag> {
         let quoted = self.identities.split('"').skip(1).step_by(2);
         quoted.filter_map(|tag| tag.parse().ok())
+    }
+
+    /// How many requested identities got no permits, because they are revoked.
+    pub fn revoked(&self) -> usize {
+        self.revoked.len() / LISTED_TAG_LEN
     }
 }
 
@@ -107,6 +116,7 @@ impl<'a> LogEntry<'a> {
             from: unquote(self.envelope.get(EntryField::From))?,
             days: self.envelope.get(EntryField::Days)?.parse().ok()?,
             identities: self.envelope.get(EntryField::Identities)?,
+            revoked: self.envelope.get(EntryField::Revoked).unwrap_or_default(),
         })
     }
 
@@ -153,11 +163,8 @@ impl<'a> LogEntry<'a> {
 
 /// An entry's bytes as a typed event.
 pub fn parse_event(bytes: &[u8]) -> Result<AuditEvent, serde_json::Error> {
-    let mut fields: Map<String, Value> = serde_json::from_slice(bytes)?;
-    for own in ["v", "index", "time"] {
-        fields.remove(own);
-    }
-    serde_json::from_value(Value::Object(fields))
+    // No event has a field named `v`, `index` or `time`, so these are ignored like any unknown field.
+    serde_json::from_slice(bytes)
 }
 
 /// An event serialized as an entry, except for index and time. The appending caller serializes it, to spare the single
@@ -392,6 +399,7 @@ pub enum EntryField {
     Customer,
     Chunk,
     Identities,
+    Revoked,
     From,
     Days,
     Key,
@@ -415,6 +423,7 @@ impl EntryField {
             "customer" => Self::Customer,
             "chunk" => Self::Chunk,
             "identities" => Self::Identities,
+            "revoked" => Self::Revoked,
             "from" => Self::From,
             "days" => Self::Days,
             "key" => Self::Key,
@@ -424,7 +433,7 @@ impl EntryField {
 }
 
 /// Start and end of each [`EntryField`]'s value. A missing field ends at 0.
-type FieldSpans = [(u32, u32); 17];
+type FieldSpans = [(u32, u32); 18];
 
 /// An entry's text, with the position of each [`EntryField`] in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

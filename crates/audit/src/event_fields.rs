@@ -39,6 +39,17 @@ impl From<u32> for OperatorIdentity {
     }
 }
 
+/// `user 0`, or `user 0 (claims login uid 1001)`.
+impl fmt::Display for OperatorIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "user {}", self.uid)?;
+        if let Some(claimed) = self.claimed_login_uid {
+            write!(f, " (claims login uid {claimed})")?;
+        }
+        Ok(())
+    }
+}
+
 /// An HSM that was added or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmEvent {
