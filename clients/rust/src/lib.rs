@@ -20,8 +20,6 @@
 //! The client also [records](RequestRecord) each request for a share, a revocation or a split there, so that `dta request log`
 //! can detect whether somebody else has used the signing key.
 //!
-//! Of this workspace's crates, it may use only `audit`, `auditor`, `base`, `mpin` and `wire`.
-//!
 //! If a call gets no answer, the client signs it again and retries ([`RetryPolicy`]). It does not retry a refusal. An error
 //! names the D-TA, its source gives the cause, and `remedy()` suggests what to do.
 //!
