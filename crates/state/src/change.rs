@@ -258,7 +258,6 @@ impl StateDir {
             transaction
                 .execute(&sql, params![row_key, row.body, row.mac])
                 .map_err(failed)?;
-            crate::db::raise_version_for(&transaction, &row.body).map_err(failed)?;
             written.put(table, row_key, row);
         }
 

@@ -12,12 +12,8 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 
 use crate::error::StateError;
 
-/// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a threshold share.
-pub(crate) const SCHEMA_VERSION: i64 = 4;
-/// In version 5 a threshold share may have its split order, and in version 6 a revocation its requested day. Only
-/// [`raise_version_for`] sets these versions. So an earlier release opens a database without such rows, and calls one
-/// with them newer and not damaged.
-pub(crate) const NEWEST_VERSION: i64 = 6;
+/// The version of the schema below. Versions 4 to 6 have the tables of version 3, and allow more members in their rows.
+pub(crate) const SCHEMA_VERSION: i64 = 6;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
@@ -75,8 +71,9 @@ pub(crate) fn create(path: &Path) -> Result<Connection, StateError> {
 /// Opens the database for reading and writing.
 pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     let mut db = connect(path)?;
-    if check_versions(&db)? < SCHEMA_VERSION {
-        migrate(&mut db)?;
+    let version = check_versions(&db)?;
+    if version < SCHEMA_VERSION {
+        migrate(&mut db, version)?;
     }
     check_schema(&db)?;
 
@@ -128,10 +125,10 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
     }
 
     match read("user_version")? {
-        found @ 1..=NEWEST_VERSION => Ok(found),
-        found if found > NEWEST_VERSION => Err(StateError::NewerSchema {
+        found @ 1..=SCHEMA_VERSION => Ok(found),
+        found if found > SCHEMA_VERSION => Err(StateError::NewerSchema {
             found,
-            known: NEWEST_VERSION,
+            known: SCHEMA_VERSION,
         }),
         found => Err(StateError::NotState {
             detail: format!("its schema version is {found}, expected {SCHEMA_VERSION}"),
@@ -139,22 +136,8 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
     }
 }
 
-/// Call this in the transaction that writes a row with this `body`.
-pub(crate) fn raise_version_for(db: &Connection, body: &str) -> rusqlite::Result<()> {
-    // Inside a JSON string the quotes would be escaped, and no other row has members of these names.
-    let members = [(r#","order":{"#, 5), (r#","requested":"#, NEWEST_VERSION)];
-    for (member, version) in members {
-        if body.contains(member)
-            && db.pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))? < version
-        {
-            db.pragma_update(None, "user_version", version)?;
-        }
-    }
-    Ok(())
-}
-
-/// Creates the tables that earlier versions lack, in one transaction.
-fn migrate(db: &mut Connection) -> Result<(), StateError> {
+/// Creates the tables that `version` lacks, and sets the present version, in one transaction.
+fn migrate(db: &mut Connection, version: i64) -> Result<(), StateError> {
     let failed = |e| StateError::database("migrating to the new schema", e);
     let transaction = db
         .transaction_with_behavior(TransactionBehavior::Immediate)
@@ -162,7 +145,8 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
 
     let present = schema_objects(&transaction)?;
     for sql in ADDED_TABLES {
-        if !present.iter().any(|(_, existing)| existing == sql) {
+        // From version 3 on, a missing table is damage, which an empty one would hide.
+        if version < 3 && !present.iter().any(|(_, existing)| existing == sql) {
             transaction.execute_batch(sql).map_err(failed)?;
         }
     }

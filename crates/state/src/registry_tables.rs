@@ -142,7 +142,6 @@ impl StoredRegistry {
             for (key, row) in self.rows.table(table) {
                 db.execute(&sql, params![key, row.body, row.mac])
                     .map_err(failed)?;
-                crate::db::raise_version_for(db, &row.body).map_err(failed)?;
             }
         }
 

@@ -339,7 +339,6 @@ impl StateDir {
                 return Err(RegistryChangeError::TooManyRevocations);
             }
 
-            crate::db::raise_version_for(&transaction, &body).map_err(failed)?;
             let row = macs.protect_row(RegistryTable::Revocation, &row_key, body);
             let sql = "INSERT INTO revocation (key, body, mac) VALUES (?1, ?2, ?3) \
                        ON CONFLICT (key) DO UPDATE SET body = excluded.body, mac = excluded.mac";

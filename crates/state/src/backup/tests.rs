@@ -143,19 +143,13 @@ fn only_a_backup_with_a_threshold_share_has_version_2_and_it_opens_and_restores(
 }
 
 #[test]
-fn a_threshold_share_with_its_proposal_raises_the_versions_of_the_database_and_its_backups() {
+fn a_threshold_share_with_its_proposal_raises_the_version_of_its_backups() {
     let BackupFixture {
         world,
         mut state,
         directory,
         ..
     } = backed();
-    let version = |state: &StateDir| {
-        state
-            .db
-            .pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))
-            .unwrap()
-    };
     let key = world.key();
     let bank = "bank".parse().unwrap();
     let order = split::SplitOrder {
@@ -168,16 +162,13 @@ fn a_threshold_share_with_its_proposal_raises_the_versions_of_the_database_and_i
         members: Vec::new(),
         dealers: Vec::new(),
     };
-    for (order, expected) in [(None, 4), (Some(order), 5)] {
-        let given = (
-            threshold_share_record(None),
-            mpin::MasterSecret::random().unwrap(),
-        );
-        state
-            .add_threshold_share(&key, &bank, mpin::Suite::Ro, given, order.as_ref(), now())
-            .unwrap();
-        assert_eq!(version(&state), expected);
-    }
+    let given = (
+        threshold_share_record(None),
+        mpin::MasterSecret::random().unwrap(),
+    );
+    state
+        .add_threshold_share(&key, &bank, mpin::Suite::Ro, given, Some(&order), now())
+        .unwrap();
     let backup = make(&world, &state);
     assert!(backup.to_bytes().starts_with(b"dta backup v3\n"));
     let (document, trailer) = backup.lines();
@@ -186,7 +177,7 @@ fn a_threshold_share_with_its_proposal_raises_the_versions_of_the_database_and_i
         backup.to_bytes()
     );
     let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
-    assert_eq!(version(&restored), 5);
+    assert_eq!(restored.unlock(&key).unwrap(), state.unlock(&key).unwrap());
 
     let dated = crate::RevocationRecord {
         from: 9,
@@ -202,7 +193,7 @@ fn a_threshold_share_with_its_proposal_raises_the_versions_of_the_database_and_i
     let backup = make(&world, &state);
     assert!(backup.to_bytes().starts_with(b"dta backup v4\n"));
     let restored = StateDir::restore(&directory.path().join("dated"), &backup).unwrap();
-    assert_eq!((version(&state), version(&restored)), (6, 6));
+    assert_eq!(restored.unlock(&key).unwrap(), state.unlock(&key).unwrap());
 }
 
 /// Every release refuses a member that it does not know. So a new one needs a new version of the database and of backups,
@@ -238,7 +229,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
     ];
     assert_eq!(
         (
-            crate::db::NEWEST_VERSION,
+            crate::db::SCHEMA_VERSION,
             VERSION_LINES.len(),
             stored.join("\n")
         ),

@@ -275,6 +275,31 @@ fn a_database_of_version_1_with_additions_or_gaps_is_refused_and_stays_as_it_is(
 }
 
 #[test]
+fn a_database_of_version_3_to_5_gets_the_present_version_unless_it_has_lost_a_table() {
+    for version in 3..=5 {
+        let (world, _directory, path) = genesis();
+        run_raw_sql(&path, &format!("PRAGMA user_version = {version}"));
+        let state = StateDir::open(&path).unwrap();
+        state.unlock(&world.key()).unwrap();
+        let found = state
+            .db
+            .pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0));
+        assert_eq!(found.unwrap(), 6);
+        drop(state);
+
+        run_raw_sql(
+            &path,
+            &format!("PRAGMA user_version = {version}; DROP TABLE backup_key"),
+        );
+        assert!(
+            refused(&path)
+                .to_string()
+                .ends_with("it has 14 tables, expected 15")
+        );
+    }
+}
+
+#[test]
 fn a_file_that_is_no_state_database_is_refused() {
     let (_world, _directory, path) = genesis();
     run_raw_sql(&path, "PRAGMA application_id = 1");
