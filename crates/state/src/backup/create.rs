@@ -76,8 +76,7 @@ impl StateDir {
         });
 
         let document = document.to_bytes();
-        let first = super::version_lines(&document).last();
-        let sha256 = hash(first.expect("every document has a version"), &document);
+        let sha256 = hash(super::version_line(&document), &document);
         let trailer = BackupTrailer {
             sha256,
             mac: self.backup_key(key)?.derive_mac_key(&masters).mac(&sha256),

@@ -120,21 +120,12 @@ impl StateBackup {
 
     /// Builds the file from these two lines, without checking them.
     pub fn join_lines(document: &[u8], trailer: &[u8]) -> Vec<u8> {
-        let lines = version_lines(document);
         let sha256 = BackupTrailer::read(trailer).ok().map(|it| it.sha256);
-        let first = lines
-            .iter()
-            .find(|first| Some(hash(first, document)) == sha256);
-
-        [
-            first.unwrap_or(&lines[0]),
-            &b"\n"[..],
-            document,
-            b"\n",
-            trailer,
-            b"\n",
-        ]
-        .concat()
+        let first = VERSION_LINES
+            .into_iter()
+            .find(|first| Some(hash(first, document)) == sha256)
+            .unwrap_or(VERSION_LINES[0]);
+        [first, b"\n", document, b"\n", trailer, b"\n"].concat()
     }
 
     /// The file's SHA-256, as `sha256sum` prints it. The audit log identifies a backup by this hash.
@@ -265,19 +256,18 @@ pub(crate) fn open_masters<E>(
     served.map(open).collect()
 }
 
-/// The first lines that a backup of this document may have. The last is the one to write.
+/// The first line to write: the lowest version that can hold the document. Version 2 allows threshold shares, version 3
+/// their split orders, and version 4 a revocation's requested day.
 ///
-/// A backup has the lowest version that can hold it, so that earlier releases read most backups. Version 2 allows
-/// threshold shares, version 3 their split orders, and version 4 a revocation's requested day. Release 0.4.0 wrote
-/// split orders into version 2.
-fn version_lines(document: &[u8]) -> &'static [&'static [u8]] {
+/// Release 0.9.0 refuses a higher version than the document needs, and a recovery stick may still have that release.
+fn version_line(document: &[u8]) -> &'static [u8] {
     // Rows are JSON inside JSON strings, and no other row has members of these names.
     let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);
     match has(br#",\"part\":{"#) {
-        _ if has(br#",\"requested\":"#) => &VERSION_LINES[3..],
-        false => &VERSION_LINES[..1],
-        true if has(br#",\"order\":{"#) => &VERSION_LINES[1..3],
-        true => &VERSION_LINES[1..2],
+        _ if has(br#",\"requested\":"#) => VERSION_LINES[3],
+        true if has(br#",\"order\":{"#) => VERSION_LINES[2],
+        true => VERSION_LINES[1],
+        false => VERSION_LINES[0],
     }
 }
 
@@ -296,7 +286,7 @@ fn hash(first: &[u8], document: &[u8]) -> [u8; 32] {
 fn split_lines(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
     let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
     match lines.as_slice() {
-        [first, document, trailer, b""] if version_lines(document).contains(first) => {
+        [first, document, trailer, b""] if VERSION_LINES.contains(first) => {
             Ok([first, document, trailer])
         }
         [[first @ .., b'\r'], ..] if VERSION_LINES.contains(&first) => Err(BackupError::LineEnds),

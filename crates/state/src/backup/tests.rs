@@ -139,7 +139,7 @@ fn only_a_backup_with_a_threshold_share_has_version_2_and_it_opens_and_restores(
     let restored = StateDir::restore(&directory.path().join("restored"), &read).unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), registry);
     let relabelled = StateBackup::parse(text.replacen("v2", "v1", 1).as_bytes());
-    assert!(matches!(relabelled, Err(BackupError::NotABackup)));
+    assert!(matches!(relabelled, Err(BackupError::Damaged)));
 }
 
 #[test]
