@@ -719,9 +719,9 @@ impl ShareIssuer {
 /// Distinguishes a client's request for the response key from a monitor's probe. The key is public, so this guards
 /// nothing.
 ///
-/// Clients sign the request, or at least name the authority. Up to 0.6.0 they sent only `Host`, which the proxy removes.
+/// Clients sign the request, or at least name the authority.
 fn is_from_a_client(head: &Parts) -> bool {
-    is_signed(head) || head.headers.contains_key(DTA_AUTHORITY) || head.headers.is_empty()
+    is_signed(head) || head.headers.contains_key(DTA_AUTHORITY)
 }
 
 /// Burns a nonce from the log. Returns whether there was room.

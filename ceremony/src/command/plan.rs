@@ -168,13 +168,6 @@ pub(crate) fn run_plan(args: CeremonyPlanArgs) -> Result {
         Some(before) => print!("{}", before.add_to_template(&text)),
         None => print!("{text}"),
     }
-
-    let people = [&holders, &admin, &domain, &approvers]
-        .into_iter()
-        .flatten();
-    if let Some(notice) = plan::names_notice(people.map(|person| &person.name)) {
-        terminal_io::print_diagnostic("note: ", &notice);
-    }
     Ok(())
 }
 

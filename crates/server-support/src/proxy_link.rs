@@ -15,11 +15,11 @@ pub const REFUSALS_PATH: &str = "/internal/v1/refusals";
 /// `POST`: the snapshot that the proxy now uses.
 pub const SNAPSHOT_ACK_PATH: &str = "/internal/v1/seen";
 
-/// `GET`: the authority's [`IssuingHealth`]. An earlier release answers 404.
+/// `GET`: the authority's [`IssuingHealth`].
 pub const HEALTH_PATH: &str = "/internal/v1/health";
-/// `GET`: the authority's metrics, in Prometheus's text format. Release 0.8.0 and earlier answer 404.
+/// `GET`: the authority's metrics, in Prometheus's text format.
 pub const METRICS_PATH: &str = "/internal/v1/metrics";
-/// `POST`: a [`ClockReport`]. An earlier release answers 404.
+/// `POST`: a [`ClockReport`].
 pub const CLOCK_PATH: &str = "/internal/v1/clock";
 /// The prefix of calls reserved for proxies. Customers must not reach them through a proxy.
 pub const INTERNAL_PREFIX: &str = "/internal/";

@@ -154,10 +154,7 @@ fn names_take_accents_and_spaces_but_no_look_alikes() {
     }
     new("Anna Mu\u{308}ller").ok();
     let plan = "dta ceremony plan --authority east --m 1 --hsm-config $HSM --holder-pub 'Anna Müller.holder.pub'";
-    assert_contains(
-        dta.sh(&format!("{plan} >plan.toml")).stderr,
-        "need this version",
-    );
+    dta.sh(&format!("{plan} >plan.toml")).ok();
     let twins = format!(
         "{plan} --holder-pub holders/*.pub | sed 's/Anna Müller/ace/; s/names-holder-1/\u{430}\u{441}\u{435}/' >twins.toml"
     );

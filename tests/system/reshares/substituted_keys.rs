@@ -199,7 +199,7 @@ fn at_a_terminal_a_mistyped_fingerprint_is_asked_for_again_and_the_right_one_is_
 }
 
 #[test]
-fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
+fn what_gives_power_stands_at_the_top() {
     let dta = unlocked_dta(2);
     sh(&dta, "dta holder new Jörg --passphrase-file passphrase
         plan $(approvers .) --domain-m 1 --domain-pub Jörg.holder.pub; approve .; open --approval .").ok();
@@ -227,8 +227,6 @@ fn what_gives_power_stands_at_the_top_and_an_umlaut_gets_no_note() {
     for (at, note) in (2..).zip(notes) {
         assert!(is_note(&lines[at], note), "{note}: {lines:#?}");
     }
-    assert_contains(shown, "Some names have");
-    assert!(!lines.iter().any(|line| is_note(line, "Some names have")));
 
     let next = "dta ceremony reshare reshare.toml --out new --share $SHARE1 --share $SHARE2 $KEY1 $KEY2 $(key dave) $(key Jörg) \
           $(read_out approver_words {xena,yves}.holder.pub)

@@ -35,7 +35,7 @@ impl HolderName {
             .expect("already validated as a manifest name")
     }
 
-    /// Whether every version of `dta` can read the name. The first version accepts only `A-Z a-z 0-9 . _ - @`.
+    /// Whether the name has only `A-Z a-z 0-9 . _ - @`.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.0

@@ -374,13 +374,10 @@ impl CeremonyPlan {
     /// The [notices](Self::notices) that only say which software people need.
     #[must_use]
     pub fn software_notices(&self) -> Vec<String> {
-        let mut notices = Vec::from_iter(names_notice(self.names()));
-        notices.extend(
-            self.holders()
-                .filter_map(|holder| self.plugin_notice(holder)),
-        );
-        notices.extend(self.token.notice());
-        notices
+        self.holders()
+            .filter_map(|holder| self.plugin_notice(holder))
+            .chain(self.token.notice())
+            .collect()
     }
 
     fn plugin_notice(&self, holder: &PlannedHolder) -> Option<String> {
@@ -396,23 +393,6 @@ impl CeremonyPlan {
         }
         Some(notice)
     }
-}
-
-/// A notice that lists the names which an older `dta` cannot read.
-pub fn names_notice<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
-    let new: Vec<_> = names
-        .filter(|name| !name.is_plain())
-        .map(HolderName::as_str)
-        .collect();
-    let need =
-        "the authority, all holders and all approvers need this version of dta or a newer one";
-
-    (!new.is_empty()).then(|| {
-        format!(
-            "Some names have characters outside A-Z a-z 0-9 . _ - @ ({}), so {need}.",
-            new.join(", ")
-        )
-    })
 }
 
 /// A notice about the plan's approvers, if one is needed.
