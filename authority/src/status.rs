@@ -357,7 +357,7 @@ impl StatusTracker {
                 .and_then(|one| rescue.or(one.remedy))
                 .map(str::to_owned),
             hsm_reason: not_ready.map(|one| one.reason),
-            hsm_checkpoint: Some(lock(&self.hsm_checkpoint).clone()),
+            hsm_checkpoint: lock(&self.hsm_checkpoint).clone(),
             hsms: probe::statuses(&chain.current().hsm_keys, outcomes),
             // After a restart, a lost seal key or a damaged database would prevent the next unlock.
             must_keep_running: rescue.is_some()

@@ -387,10 +387,11 @@ impl TestDta {
             "set": { "id": "5eed", "epoch": 1, "m": 2, "n": 3 },
             "accepted": [],
             "hsm": "ready",
+            "hsm_checkpoint": { "state": "ready" },
             "hsm_remedy": must_keep_running.then_some("repair the HSM first"),
             "must_keep_running": must_keep_running,
             "audit": { "size": 1, "state": "ready" },
-            "version": "0.1.0",
+            "version": env!("CARGO_PKG_VERSION"),
         });
         serve_operator_socket(&self.instance.operator_socket(), &status);
     }

@@ -359,7 +359,7 @@ mod tests {
             clock_difference: None,
             last_backup: None,
             fingerprint: None,
-            hsm_checkpoint: None,
+            hsm_checkpoint: Default::default(),
             binary: None,
             version: "0.1.0".into(),
         }

@@ -187,6 +187,7 @@ mod tests {
             "set": {"id": "5eed", "epoch": 1, "m": 2, "n": 3},
             "accepted": accepted,
             "hsm": "ready",
+            "hsm_checkpoint": {"state": "ready"},
             "audit": {"size": 7, "state": "ready"},
             "version": "0.1.0",
         });

@@ -23,6 +23,7 @@ pub mod html;
 pub mod json;
 pub mod paths;
 pub mod plural;
+pub mod release;
 #[cfg(feature = "signatures")]
 pub mod signature;
 pub mod sync;

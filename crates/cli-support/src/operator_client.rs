@@ -1,5 +1,6 @@
 //! The client's end of the operator socket: one request, one reply, then the connection closes.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -7,13 +8,14 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use base::sync::lock;
-use base::{Error, ExitKind, Result};
+use base::{Error, ExitKind, Result, release};
 use operator_protocol::operator::{
     MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply, OperatorSocketRequest,
     StatusReport,
 };
 use quorum::{ManifestChain, SignedManifest};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use wire::{Problem, ProblemType};
@@ -31,6 +33,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
 
+/// The sockets whose authorities have reported a version that this command works with.
+static SUPPORTED_AUTHORITIES: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 static MODIFIED_INSTANCE: Mutex<Option<ModifiedInstance>> = Mutex::new(None);
 static NEW_MANIFEST: Mutex<Option<Instance>> = Mutex::new(None);
 
@@ -143,7 +147,7 @@ impl OperatorSocketArgs {
 
     /// Uses a short timeout, in case the authority is frozen.
     pub fn status(&self) -> Result<StatusReport> {
-        send_with_login_uid(&self.path()?, OperatorOp::Status {}, None, STATUS_TIMEOUT)?
+        request(&self.path()?, OperatorOp::Status {}, STATUS_TIMEOUT)?
             .result
             .map(StatusReport::with_implied_conditions)
             .map_err(problem_error)
@@ -159,7 +163,9 @@ impl OperatorSocketArgs {
     pub fn commit<T: DeserializeOwned>(&self, op: OperatorOp, unsure: String) -> Result<T> {
         match self.send(&self.path()?, op) {
             Ok(reply) => reply.result.map_err(problem_error),
-            Err(error @ OperatorSocketError::Connect { .. }) => Err(error.into()),
+            Err(error @ (OperatorSocketError::Connect { .. } | OperatorSocketError::Outdated)) => {
+                Err(error.into())
+            }
             Err(_) => {
                 let message =
                     "the authority did not answer, so the change may or may not have been made";
@@ -181,7 +187,7 @@ impl OperatorSocketArgs {
         );
         // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
         let unlocks = matches!(op, OperatorOp::ShareSubmit { .. });
-        let reply = send_with_login_uid(path, op, login_uid(), TIMEOUT);
+        let reply = request(path, op, TIMEOUT);
 
         if changes || unlocks {
             let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
@@ -257,6 +263,8 @@ enum OperatorSocketError {
     TimedOut(PathBuf),
     #[error("the authority sent an invalid reply")]
     InvalidReply(Problem),
+    #[error("the authority is too old")]
+    Outdated,
 }
 
 impl From<OperatorSocketError> for Error {
@@ -276,6 +284,7 @@ impl From<OperatorSocketError> for Error {
                 let remedy = "use the same version of dta as the authority";
                 return problem_error(problem.clone()).remedy_is(remedy);
             }
+            OperatorSocketError::Outdated => return release::outdated_peer("the authority"),
         };
 
         Self::new(ExitKind::Failed, error).remedy_is(remedy)
@@ -325,33 +334,54 @@ pub fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
     )
 }
 
-/// Sends `op` with the claim of a login uid, and again without it if the authority is too old to take one.
-fn send_with_login_uid<T: DeserializeOwned>(
+/// Sends `op`, unless the authority is too old for this command. Only a status has the authority's version, so a command
+/// asks for one before its first operation.
+fn request<T: DeserializeOwned>(
     path: &Path,
     op: OperatorOp,
-    login_uid: Option<u32>,
     timeout: Duration,
 ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
-    let mut request = OperatorSocketRequest {
-        id: 1,
-        op,
-        login_uid,
-    };
-    let reply: OperatorSocketReply<T> = exchange(path, &request, timeout)?;
-
-    let problem = reply.result.as_ref().err();
-    if problem.is_some_and(OperatorSocketRequest::is_refused_for_login_uid) {
-        request.login_uid = None;
-        return exchange(path, &request, timeout);
+    #[derive(Deserialize)]
+    struct VersionOnly {
+        version: String,
     }
-    Ok(reply)
+
+    let is_status = matches!(op, OperatorOp::Status {});
+    if is_status || !lock(&SUPPORTED_AUTHORITIES).contains(path) {
+        let status = exchange(path, OperatorOp::Status {}, timeout)?;
+        let Ok(VersionOnly { version }) = parse_reply(&status)?.result else {
+            return parse_reply(&status);
+        };
+        if !release::is_supported_peer(&version) {
+            return Err(OperatorSocketError::Outdated);
+        }
+
+        lock(&SUPPORTED_AUTHORITIES).insert(path.to_owned());
+        if is_status {
+            return parse_reply(&status);
+        }
+    }
+
+    parse_reply(&exchange(path, op, timeout)?)
 }
 
-fn exchange<T: DeserializeOwned>(
-    path: &Path,
-    request: &OperatorSocketRequest,
-    timeout: Duration,
+fn parse_reply<T: DeserializeOwned>(
+    line: &[u8],
 ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
+    OperatorSocketReply::parse(line).map_err(OperatorSocketError::InvalidReply)
+}
+
+/// Sends `op`, and returns the line of its reply.
+fn exchange(
+    path: &Path,
+    op: OperatorOp,
+    timeout: Duration,
+) -> Result<Vec<u8>, OperatorSocketError> {
+    let request = OperatorSocketRequest {
+        id: 1,
+        op,
+        login_uid: login_uid(),
+    };
     let broken = |source: std::io::Error| match source.kind() {
         ErrorKind::WouldBlock => OperatorSocketError::TimedOut(path.to_owned()),
         _ => OperatorSocketError::Broken {
@@ -385,7 +415,7 @@ fn exchange<T: DeserializeOwned>(
     }
 
     read.map_err(broken)?;
-    OperatorSocketReply::parse(&line).map_err(OperatorSocketError::InvalidReply)
+    Ok(line)
 }
 
 /// Connecting needs a timeout too: it blocks once a frozen process's backlog is full.
@@ -407,6 +437,8 @@ fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStream> {
 mod tests {
     use std::os::unix::net::UnixListener;
 
+    use serde_json::{Value, json};
+
     use super::*;
 
     #[test]
@@ -415,38 +447,56 @@ mod tests {
         assert_eq!(read, [Some(1001), Some(0), None, None]);
     }
 
-    #[test]
-    fn only_an_authority_that_knows_no_login_uid_is_asked_again_without_it() {
+    /// Tells an authority of this version twice to lock. Returns the second result, and the operations that arrived.
+    fn lock_twice(version: &'static str) -> (Result<Value>, Vec<OperatorOp>) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("operator.sock");
         let listener = UnixListener::bind(&path).unwrap();
 
-        // The first refusal is that of release 0.5.0.
-        let refusals = [
-            "unknown field `login_uid`, there are no fields",
-            "the second refusal",
-            "the third refusal",
-        ];
-        let refuse = move |detail: &str| {
-            let (mut stream, _) = listener.accept().unwrap();
-            let mut line = String::new();
-            BufReader::new(&stream).read_line(&mut line).unwrap();
+        let (arrived, operations) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let mut stream = stream.unwrap();
+                let mut line = String::new();
+                BufReader::new(&stream).read_line(&mut line).unwrap();
+                let request = OperatorSocketRequest::parse(line.as_bytes()).unwrap();
+                arrived.send(request.op).unwrap();
 
-            let result = Err(Problem::new(ProblemType::Malformed, detail));
-            let reply = OperatorSocketReply::<()> { id: 1, result };
-            stream.write_all(&reply.to_line()).unwrap();
-            OperatorSocketRequest::parse(line.as_bytes())
-                .unwrap()
-                .login_uid
-        };
-        let authority = std::thread::spawn(move || refusals.map(refuse));
+                let result = Ok(json!({ "version": version }));
+                let reply = OperatorSocketReply { id: 1, result };
+                stream.write_all(&reply.to_line()).unwrap();
+            }
+        });
 
-        for expected in &refusals[1..] {
-            let reply =
-                send_with_login_uid::<()>(&path, OperatorOp::Lock {}, Some(1001), TIMEOUT).unwrap();
-            assert_eq!(reply.result.unwrap_err().detail(), *expected);
-        }
-        assert_eq!(authority.join().unwrap(), [Some(1001), None, Some(1001)]);
+        let socket = OperatorSocketArgs::from_path(path);
+        let [_, second] = [(); 2].map(|()| socket.commit(OperatorOp::Lock {}, String::new()));
+        (second, operations.try_iter().collect())
+    }
+
+    #[test]
+    fn an_authority_before_the_oldest_peer_is_refused_and_gets_no_operation() {
+        let (result, operations) = lock_twice("0.8.0");
+        let error = result.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the authority runs a release before 0.9.0, which this release cannot work with"
+        );
+        assert!(error.remedy().unwrap().starts_with("install release 0.9.0"));
+        assert_eq!(operations, [OperatorOp::Status {}, OperatorOp::Status {}]);
+    }
+
+    #[test]
+    fn a_supported_authority_is_asked_for_its_version_once() {
+        let (result, operations) = lock_twice("0.9.0");
+        result.unwrap();
+        assert_eq!(
+            operations,
+            [
+                OperatorOp::Status {},
+                OperatorOp::Lock {},
+                OperatorOp::Lock {}
+            ]
+        );
     }
 
     #[test]

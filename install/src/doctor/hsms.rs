@@ -103,17 +103,11 @@ impl InstanceChecker<'_> {
     fn check_hsm_checkpoint(&mut self, status: &StatusReport) {
         match &status.hsm_checkpoint {
             // A failure is a degraded condition.
-            Some(HsmCheckpointStatus::Ready | HsmCheckpointStatus::Failed { .. }) => {}
-            Some(HsmCheckpointStatus::Unsupported) => self.record_ok(
+            HsmCheckpointStatus::Ready | HsmCheckpointStatus::Failed { .. } => {}
+            HsmCheckpointStatus::Unsupported => self.record_ok(
                 TOPIC,
                 "the HSM token cannot store data objects, so only the off-site backup can reveal a rollback of \
                  this machine to a snapshot",
-            ),
-            None => self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Kept,
-                "cannot tell whether the HSM would detect a rollback, because the authority runs an earlier release",
-                "restart the authority when enough holders are available to unlock it (docs/guide/operations/upgrade.md)",
             ),
         }
     }

@@ -386,7 +386,7 @@ mod tests {
         let machine = TestMachine::new();
         serve_operator_socket(
             &machine.path("operator.sock"),
-            &json!({ "customers": [shop()] }),
+            &json!({ "version": env!("CARGO_PKG_VERSION"), "customers": [shop()] }),
         );
         let socket = OperatorSocketArgs::from_path(machine.path("operator.sock"));
 

@@ -33,7 +33,7 @@ pub struct CustomerReport {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issued: Vec<DailyIssuanceReport>,
     /// When each master key last issued anything, in Unix seconds, by its version. A key that has been idle for 32 days
-    /// may be missing. Omitted in lists, and by releases up to 0.6.0.
+    /// may be missing. Omitted in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_issued: Option<BTreeMap<String, u64>>,
     /// When the audit log replaced a lost one, in Unix seconds. `last_issued` lacks every earlier use. May be omitted

@@ -186,7 +186,7 @@ impl StatusReport {
             }
         }
         // An HSM that is unavailable has its own message and alert.
-        if let Some(HsmCheckpointStatus::Failed { reason }) = self.hsm_checkpoint.clone()
+        if let HsmCheckpointStatus::Failed { reason } = self.hsm_checkpoint.clone()
             && self.hsm_reason.is_none()
         {
             implied.push(AuthorityCondition::CheckpointNotStored { reason });

@@ -107,12 +107,6 @@ impl OperatorSocketRequest {
         Ok(OperatorSocketRequest { id, op, login_uid })
     }
 
-    /// Whether this problem is how release 0.5.0 and earlier ones refuse a `login_uid`. They have then done nothing.
-    pub fn is_refused_for_login_uid(problem: &Problem) -> bool {
-        problem.kind() == ProblemType::Malformed
-            && problem.detail().starts_with("unknown field `login_uid`")
-    }
-
     /// The id for the reply to a refused line: the line's own id if it can be read, otherwise 0.
     pub fn id_of(line: &[u8]) -> u64 {
         let members = serde_json::from_slice::<Value>(line).unwrap_or_default();

@@ -27,10 +27,9 @@ pub struct StatusReport {
     /// What to do about the unavailable HSM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hsm_remedy: Option<String>,
-    /// Whether the HSM stores the log's checkpoint. Releases up to 0.6.0 do not say.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hsm_checkpoint: Option<HsmCheckpointStatus>,
-    /// Every HSM of the manifest, in its order. Releases up to 0.7.0 do not say.
+    /// Whether the HSM stores the log's checkpoint.
+    pub hsm_checkpoint: HsmCheckpointStatus,
+    /// Every HSM of the manifest, in its order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hsms: Vec<HsmStatus>,
     /// Whether the unlocked authority could not be unlocked again, because its HSM is taken or has lost the seal key,
@@ -60,19 +59,18 @@ pub struct StatusReport {
     /// When the last backup was made, in Unix seconds, if that was within the last month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<u64>,
-    /// The state digest of the keys, customers and holders, which shows whether a backup has them all. Releases up to
-    /// 0.5.0 omit it.
+    /// The state digest of the keys, customers and holders, which shows whether a backup has them all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<base::Hash>,
     /// Whether an operator's change is waiting for a fresh off-site backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_off_site_backup: bool,
-    /// The protections that have failed. Releases up to 0.8.0 do not say.
+    /// The protections that have failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded: Vec<base::degraded::DegradedReport>,
     /// The version of the running authority.
     pub version: String,
-    /// The SHA-256 of the authority's program. Releases up to 0.4.0 omit it.
+    /// The SHA-256 of the authority's program. Absent until the authority has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binary: Option<base::Hash>,
 }

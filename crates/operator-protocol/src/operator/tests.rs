@@ -186,7 +186,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         clock_difference: None,
         last_backup: None,
         fingerprint: None,
-        hsm_checkpoint: None,
+        hsm_checkpoint: HsmCheckpointStatus::Ready,
         binary: None,
         version: "0.1.0".into(),
     };
@@ -255,7 +255,7 @@ fn the_status_report_has_the_documented_members() {
         clock_difference: None,
         last_backup: None,
         fingerprint: None,
-        hsm_checkpoint: None,
+        hsm_checkpoint: HsmCheckpointStatus::Ready,
         binary: None,
         version: "0.1.0".into(),
     };
@@ -268,6 +268,7 @@ fn the_status_report_has_the_documented_members() {
             "hsm": "unavailable",
             "hsm_reason": "the token was removed",
             "hsm_remedy": "plug it in",
+            "hsm_checkpoint": {"state": "ready"},
             "audit": {"size": 0, "state": "blocked", "reason": "disk-full"},
             "version": "0.1.0",
         })

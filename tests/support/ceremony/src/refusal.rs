@@ -8,9 +8,9 @@ use std::path::Path;
 use std::str::FromStr;
 
 use holder::keys::HolderSecrets;
-use operator_protocol::operator::OperatorSocketReply;
+use operator_protocol::operator::{OperatorOp, OperatorSocketReply, OperatorSocketRequest};
 use operator_protocol::plan::{ApprovalPlan, Approver};
-use serde_json::Value;
+use serde_json::{Value, json};
 use wire::{Problem, ProblemType};
 
 /// The expected refusal, and the one change to a valid input that causes it.
@@ -82,16 +82,21 @@ pub fn approval_by(approver: &HolderSecrets) -> Option<ApprovalPlan> {
     })
 }
 
-/// Listens on a new socket like an authority, and sends these replies in turn, whatever the requests are.
-/// A `null` stands for the problem "not found".
+/// Listens on a new socket like an authority, and sends these replies in turn, whatever the requests are. A `null` stands
+/// for the problem "not found". A request for the status gets only the version, and uses up no reply.
 pub fn mock_authority(socket: &Path, replies: Vec<Value>) {
     let listener = UnixListener::bind(socket).unwrap();
+    let mut replies = replies.into_iter();
     std::thread::spawn(move || {
-        for value in replies {
+        while replies.len() > 0 {
             let (mut stream, _) = listener.accept().unwrap();
-            BufReader::new(&stream)
-                .read_line(&mut String::new())
-                .unwrap();
+            let mut line = String::new();
+            BufReader::new(&stream).read_line(&mut line).unwrap();
+
+            let value = match OperatorSocketRequest::parse(line.as_bytes()).unwrap().op {
+                OperatorOp::Status {} => json!({ "version": base::release::OLDEST_PEER }),
+                _ => replies.next().unwrap(),
+            };
             let result = match value {
                 Value::Null => Err(Problem::new(ProblemType::NotFound, "nothing is open")),
                 value => Ok(value),
