@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::{error_chain, refused};
 use base::plural::{pluralise, pluralise_with};
-use cli_support::VERIFIER_USER;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{ServerRole, VERIFIER_USER};
 use client::{Client, Config, LogReview, failure};
 use login::email::format_time;
 use login_server::verifier::operator::LoginOperatorRequest;
@@ -100,7 +100,7 @@ pub fn accept_log(args: &CustomerAcceptLogArgs) -> Result {
 pub(crate) fn accept_for_login(args: &LoginAcceptLogArgs) -> Result {
     let instance = args.which.find_configured()?;
     cli_support::instance_files::set_default_umask();
-    let config = verifier::Config::read(&instance.config_file("verifier"))?;
+    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
     let seen = config.state_dir.join(database::SEEN_DIR);
     let reviews = instance.run_as_user(VERIFIER_USER, || {
         args.decision
@@ -133,7 +133,7 @@ pub(crate) fn accept_for_login(args: &LoginAcceptLogArgs) -> Result {
 /// The D-TAs that answer, and whose log is not the one that this login has seen.
 pub(crate) fn dtas_with_refused_log(instance: &cli_support::Instance) -> Result<Vec<String>> {
     client::outbound::use_settings_in(&instance.config_dir());
-    let config = verifier::Config::read(&instance.config_file("verifier"))?;
+    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
     instance.run_as_user(VERIFIER_USER, || {
         let client = build_client(&config, Some(config.state_dir.join(database::SEEN_DIR)))?;
         let mut refused = Vec::new();

@@ -6,9 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_support::Instance;
+use base::Result;
 use cli_support::instance_files::entries;
 use cli_support::settings::is_same_socket;
+use cli_support::{Instance, ServerRole};
 use operator_protocol::operator::{HsmStatus, StatusReport};
 use quorum::{HsmKey, Manifest};
 
@@ -34,7 +35,8 @@ pub(crate) struct HsmServiceConfig {
 }
 
 impl CurrentHsm {
-    /// The HSMs of `manifest`, the active one first. `status` is that of the running authority.
+    /// The HSMs of `manifest`, the active one first. `status` is that of the running authority. A file that cannot be
+    /// read leads to no HSM.
     pub(crate) fn all(
         instance: &Instance,
         manifest: &Manifest,
@@ -42,8 +44,12 @@ impl CurrentHsm {
     ) -> Vec<Self> {
         let services = HsmServiceConfig::discover(instance);
         let behind = |socket: &Path| services.iter().find(|service| service.listens_on(socket));
-        let configured =
-            Vec::from_iter(sockets(instance).iter().filter_map(|socket| behind(socket)));
+        let configured = Vec::from_iter(
+            sockets(instance)
+                .unwrap_or_default()
+                .iter()
+                .filter_map(|socket| behind(socket)),
+        );
         let active = active_socket(instance).and_then(|socket| behind(&socket));
 
         let answered_on = |key: &HsmKey| {
@@ -125,15 +131,19 @@ impl HsmServiceConfig {
     /// Every instance's `hsm.toml`, and any other such file in the given instance's directory. That instance's files
     /// come first.
     fn discover(instance: &Instance) -> Vec<Self> {
-        let own = entries(&instance.config_dir()).into_iter();
+        let own = entries(&instance.config_dir())
+            .unwrap_or_default()
+            .into_iter();
         let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));
-        let others = Instance::all(&instance.root).into_iter();
+        let others = Instance::all(&instance.root)
+            .unwrap_or_default()
+            .into_iter();
         let others = others.filter(|other| other.is_named() && other.name != instance.name);
 
-        std::iter::once(instance.config_file("hsm"))
-            .chain(own.filter(|file| *file != instance.config_file("hsm")))
+        std::iter::once(instance.config_file(ServerRole::Hsm))
+            .chain(own.filter(|file| *file != instance.config_file(ServerRole::Hsm)))
             .map(|file| (instance.clone(), file))
-            .chain(others.map(|other| (other.clone(), other.config_file("hsm"))))
+            .chain(others.map(|other| (other.clone(), other.config_file(ServerRole::Hsm))))
             .filter_map(|(owner, file)| {
                 let config = hsm::Config::read(&file).ok()?;
                 Some(Self {
@@ -168,7 +178,7 @@ impl HsmServiceConfig {
 
     /// Whether this is the instance's `hsm.toml`, which the unit `dta-hsm@NAME` reads.
     pub(crate) fn has_unit(&self) -> bool {
-        self.file == self.instance.config_file("hsm")
+        self.file == self.instance.config_file(ServerRole::Hsm)
     }
 
     /// `None` for a PIN that only systemd can hand out.
@@ -188,20 +198,21 @@ impl HsmServiceConfig {
 }
 
 fn active_socket(instance: &Instance) -> Option<PathBuf> {
-    let socket = instance.setting("authority", "hsm_socket").pop()?;
-    Some(instance.etc(&socket))
+    instance
+        .resolved_path(ServerRole::Authority, "hsm_socket")
+        .ok()?
 }
 
 /// `hsm_socket`, and then `other_hsm_sockets`.
-pub(crate) fn sockets(instance: &Instance) -> Vec<PathBuf> {
-    active_socket(instance)
+pub(crate) fn sockets(instance: &Instance) -> Result<Vec<PathBuf>> {
+    Ok(active_socket(instance)
         .into_iter()
-        .chain(other_sockets(instance))
-        .collect()
+        .chain(other_sockets(instance)?)
+        .collect())
 }
 
 /// The sockets of the spare HSMs.
-pub(crate) fn other_sockets(instance: &Instance) -> Vec<PathBuf> {
-    let others = instance.setting("authority", "other_hsm_sockets");
-    others.iter().map(|socket| instance.etc(socket)).collect()
+pub(crate) fn other_sockets(instance: &Instance) -> Result<Vec<PathBuf>> {
+    let others = instance.setting(ServerRole::Authority, "other_hsm_sockets")?;
+    Ok(others.iter().map(|socket| instance.etc(socket)).collect())
 }

@@ -2,7 +2,7 @@
 
 use base::Result;
 use base::error::usage;
-use cli_support::{Instance, InstanceArgs, InstanceKind};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login::settings::Origin;
 
 use crate::registration::CustomerRegistrationRequest;
@@ -22,7 +22,7 @@ pub(crate) struct LoginSelector {
 impl LoginSelector {
     /// A login that has a verifier on this machine.
     pub(crate) fn find_configured(&self) -> Result<Instance> {
-        self.find_matching(|instance| instance.has_role("verifier"))
+        self.find_matching(|instance| instance.has_role(ServerRole::Verifier))
             .inspect(use_outbound_proxy)
     }
 
@@ -39,8 +39,10 @@ impl LoginSelector {
 
     /// The login that is to make a request, for writing. An `issuer` that no login has means a new login.
     pub(crate) fn for_request(&self, issuer: Option<&Origin>) -> Result<Instance> {
-        self.existing_or_new(|instance| {
-            issuer_of(instance).is_some_and(|own| issuer.is_none_or(|issuer| *issuer == own))
+        self.existing_or_new(|instance| match issuer_of(instance) {
+            Ok(own) => own.is_some_and(|own| issuer.is_none_or(|issuer| *issuer == own)),
+            // A damaged verifier.toml may have this issuer.
+            Err(_) => true,
         })
     }
 
@@ -49,7 +51,7 @@ impl LoginSelector {
         let name = match &self.instance.name {
             Some(name) => cli_support::parse_instance_name(name)
                 .map_err(|why| usage(format!("--instance: {why}")))?,
-            None if Instance::candidates(root).iter().any(&is_candidate) => {
+            None if Instance::candidates(root)?.iter().any(&is_candidate) => {
                 self.find_matching(is_candidate)?.name
             }
             None => DEFAULT_NAME.to_owned(),
@@ -73,16 +75,13 @@ fn use_outbound_proxy(instance: &Instance) {
     client::outbound::use_settings_in(&instance.config_dir());
 }
 
-fn issuer_of(instance: &Instance) -> Option<Origin> {
-    match instance.setting("verifier", "issuer").pop() {
-        Some(issuer) => issuer.parse().ok(),
-        None => Some(
-            steps::read_armoured(
-                &instance.etc(REQUEST_FILE),
-                CustomerRegistrationRequest::from_armour,
-            )
-            .ok()?
-            .issuer,
-        ),
+fn issuer_of(instance: &Instance) -> Result<Option<Origin>> {
+    if let Some(issuer) = instance.setting(ServerRole::Verifier, "issuer")?.pop() {
+        return Ok(issuer.parse().ok());
     }
+    let request = steps::read_armoured(
+        &instance.etc(REQUEST_FILE),
+        CustomerRegistrationRequest::from_armour,
+    );
+    Ok(request.ok().map(|request| request.issuer))
 }

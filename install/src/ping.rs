@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::Result;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs};
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, ServerRole};
 use login_server::{portal, verifier};
 use server_support::config::load;
 
@@ -27,8 +27,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 #[command(after_help = "Example: dta ping proxy --instance east")]
 pub struct PingArgs {
     /// The process to check.
-    #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
-    role: String,
+    #[arg(value_enum)]
+    role: ServerRole,
     #[command(flatten)]
     instance: InstanceArgs,
     /// The process's configuration file.
@@ -41,19 +41,24 @@ impl PingArgs {
     fn config_file(&self) -> Result<PathBuf> {
         let Self {
             role,
-            instance,
-            config,
-        } = self;
+            ref instance,
+            ref config,
+        } = *self;
         if let Some(file) = config {
             return Ok(file.clone());
         }
 
-        let usual = match role.as_str() {
-            "verifier" | "portal" | "console" => Instance::at("login", &instance.root),
-            _ => Instance::at("", &instance.root),
+        let usual = match role {
+            ServerRole::Verifier | ServerRole::Portal | ServerRole::Console => {
+                Instance::at("login", &instance.root)
+            }
+            ServerRole::Hsm | ServerRole::Authority | ServerRole::Proxy => {
+                Instance::at("", &instance.root)
+            }
         };
         let is_candidate = |instance: &Instance| instance.has_role(role);
         let is_anywhere = Instance::candidates(&instance.root)
+            .unwrap_or_default()
             .iter()
             .any(is_candidate);
         if instance.name.is_none() && (is_candidate(&usual) || !is_anywhere) {
@@ -66,24 +71,24 @@ impl PingArgs {
 }
 
 pub fn ping(args: &PingArgs) -> Result {
-    let role = &args.role;
+    let role = args.role;
     let path = args.config_file()?;
 
-    match role.as_str() {
-        "hsm" => drop(
+    match role {
+        ServerRole::Hsm => drop(
             hsm::Config::read(&path).and_then(|config| hsm::HsmClient::connect(&config.socket))?,
         ),
-        "authority" => drop(
+        ServerRole::Authority => drop(
             OperatorSocketArgs::from_path(load::<authority::Config>(&path)?.operator_socket)
                 .status()?,
         ),
-        "verifier" => {
+        ServerRole::Verifier => {
             let socket = verifier::Config::read(&path)?.operator_socket;
             probe(role, socket.display(), run_blocking(connect_unix(&socket))?)?;
         }
-        "portal" => probe_tcp(role, portal::Config::read(&path)?.listen)?,
-        "console" => probe_tcp(role, login_console::Config::read(&path)?.listen)?,
-        _ => probe_tcp(role, load::<proxy::Config>(&path)?.listen)?,
+        ServerRole::Portal => probe_tcp(role, portal::Config::read(&path)?.listen)?,
+        ServerRole::Console => probe_tcp(role, login_console::Config::read(&path)?.listen)?,
+        ServerRole::Proxy => probe_tcp(role, load::<proxy::Config>(&path)?.listen)?,
     }
 
     if is_json() {
@@ -96,11 +101,11 @@ pub fn ping(args: &PingArgs) -> Result {
 /// Where a command reaches the `role` that has bound `listen`. Under Compose, the two are in different networks, and a
 /// variable has the address. `None` if this command has no way there.
 pub(crate) fn listener_address(
-    role: &str,
+    role: ServerRole,
     listen: SocketAddr,
     public_port: Option<u16>,
 ) -> Option<Result<SocketAddr>> {
-    let variable = format!("DTA_{}_ADDRESS", role.to_uppercase());
+    let variable = format!("DTA_{}_ADDRESS", role.name().to_uppercase());
     if let Ok(name) = std::env::var(&variable) {
         // The name of a stopped container has no address.
         let found = name.to_socket_addrs().ok().and_then(|mut all| all.next());
@@ -119,12 +124,12 @@ pub(crate) fn listener_address(
     Some(Ok(connect_tcp(published).map_or(listen, |_| published)))
 }
 
-pub(crate) fn probe_tcp(role: &str, address: SocketAddr) -> Result {
+pub(crate) fn probe_tcp(role: ServerRole, address: SocketAddr) -> Result {
     probe(role, address, connect_tcp(address))
 }
 
 /// The kernel accepts connections even for a frozen process. Only a live one rejects input that is neither TLS nor HTTP.
-fn probe(role: &str, address: impl Display, stream: io::Result<impl Read + Write>) -> Result {
+fn probe(role: ServerRole, address: impl Display, stream: io::Result<impl Read + Write>) -> Result {
     let answer = stream.and_then(|mut stream| {
         stream.write_all(b"ping\n")?;
         stream.read(&mut [0])

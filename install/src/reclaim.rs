@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use audit::OperatorIdentity;
 use base::{Error, ExitKind, Result};
 use ceremony::cli::{STATE_ENTRIES, spawn_hsm};
-use cli_support::InstanceKind;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::{OperatorSocketArgs, login_uid};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
+use cli_support::{InstanceKind, ServerRole};
 use hsm::{HsmClient, HsmError};
 use operator_protocol::operator::{HsmOwnershipReclaimReply, OperatorOp};
 use server_support::file_ownership::ChownOnDrop;
@@ -49,11 +49,11 @@ pub fn reclaim(args: &HsmReclaimArgs) -> Result {
             args.socket
                 .instance
                 .find(InstanceKind::Dta)?
-                .config_file("authority"),
+                .config_file(ServerRole::Authority),
         ),
         None => socket
             .instance()?
-            .map(|instance| instance.config_file("authority")),
+            .map(|instance| instance.config_file(ServerRole::Authority)),
     };
 
     terminal_io::mirror_until_prompt(!args.yes);
@@ -94,7 +94,7 @@ fn reclaim_stopped(file: &Path) -> Result<HsmOwnershipReclaimReply> {
 
     // The HSM's process has often stopped with the authority.
     let hsm_config = match cli_support::Instance::from_config_file(file) {
-        Some(instance) => instance.active_hsm_instance().config_file("hsm"),
+        Some(instance) => instance.active_hsm_instance()?.config_file(ServerRole::Hsm),
         None => file.with_file_name("hsm.toml"),
     };
     let child = match HsmClient::connect(&config.hsm_socket) {

@@ -9,7 +9,7 @@ use base::{ExitKind, Result, files};
 use ceremony::cli::SERVICE_USER;
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput};
-use cli_support::{Instance, RootDirArgs, parse_instance_name, parse_unit_safe_path};
+use cli_support::{Instance, RootDirArgs, ServerRole, parse_instance_name, parse_unit_safe_path};
 use hsm::HsmPin;
 use login::settings::Origin;
 use server_support::certificates::ConfiguredCertificate;
@@ -193,7 +193,8 @@ impl DtaSetupArgs {
         instance.ensure_setting(
             "--anchor-dir",
             shown(&self.anchor_dir),
-            ("authority", "anchor_dir"),
+            ServerRole::Authority,
+            "anchor_dir",
         )?;
 
         let has_own_token = instance.etc("softhsm2.conf").exists();
@@ -210,7 +211,7 @@ impl DtaSetupArgs {
         ];
         if is_initialised || has_own_token {
             for (flag, key, given) in token {
-                instance.ensure_setting(flag, given, ("hsm", key))?;
+                instance.ensure_setting(flag, given, ServerRole::Hsm, key)?;
             }
             return ensure_same_file_content(
                 "--pin-file",
@@ -221,7 +222,7 @@ impl DtaSetupArgs {
 
         let given = token.into_iter().filter(|(.., given)| given.is_some());
         instance.update_settings(
-            "hsm",
+            ServerRole::Hsm,
             &Vec::from_iter(given.map(|(_, key, given)| (key, given))),
         )?;
 
@@ -277,8 +278,9 @@ impl DtaSetupArgs {
             None => (softhsm_module()?, format!("dta-{}", instance.name), None),
         };
 
-        let certificate = listener.certificate(instance, "dta-proxy")?;
-        let listen = listener.listen_address(instance, "proxy", public_authority.as_str())?;
+        let certificate = listener.certificate(instance, ServerRole::Proxy)?;
+        let listen =
+            listener.listen_address(instance, ServerRole::Proxy, public_authority.as_str())?;
         Ok(DtaSetupInputs {
             public_authority,
             listen,
@@ -316,7 +318,7 @@ impl CertificateArgs {
     }
 
     /// Refuses the flags, for a service that has no certificate of its own.
-    pub(crate) fn ensure_none(&self, role: &str) -> Result {
+    pub(crate) fn ensure_none(&self, role: ServerRole) -> Result {
         match self.names_a_certificate() {
             true => Err(usage(format!(
                 "this {role} does not use TLS, so the flags for a certificate cannot take effect"
@@ -390,7 +392,8 @@ impl LoginSetupArgs {
         instance.ensure_setting(
             "--database",
             self.database.as_ref(),
-            ("verifier", "database.url"),
+            ServerRole::Verifier,
+            "database.url",
         )?;
 
         for (flag, given, key) in [
@@ -406,29 +409,31 @@ impl LoginSetupArgs {
             ),
         ] {
             let copy = instance
-                .setting("verifier", key)
+                .setting(ServerRole::Verifier, key)?
                 .pop()
                 .unwrap_or(key.to_owned());
             ensure_same_file_content(flag, given.as_deref(), &instance.etc(&copy))?;
         }
 
-        let proxies = ("portal", "behind.proxies");
+        let key = "behind.proxies";
         instance.ensure_setting(
             "--behind-proxy",
             self.behind_proxy.then_some("127.0.0.1"),
-            proxies,
+            ServerRole::Portal,
+            key,
         )?;
-        (self.balancers.iter())
-            .try_for_each(|one| instance.ensure_setting("--balancer", Some(one), proxies))
+        (self.balancers.iter()).try_for_each(|one| {
+            instance.ensure_setting("--balancer", Some(one), ServerRole::Portal, key)
+        })
     }
 }
 
 impl ListenArgs {
-    /// The chain and key for the service that runs as `user`, or `None` if setup creates them.
+    /// The chain and key for a server, or `None` if setup creates them.
     pub(crate) fn certificate(
         &self,
         instance: &Instance,
-        user: &'static str,
+        role: ServerRole,
     ) -> Result<Option<[ServiceFile; 2]>> {
         let asked = self.certificate.prompt_for_missing()?;
         let Some((chain, key)) = asked.tls_cert.zip(asked.tls_key) else {
@@ -445,8 +450,9 @@ impl ListenArgs {
             .map_err(|error| error.with_exit(ExitKind::Usage))?;
         }
 
-        let service_file =
-            |file: &Path, copy| ServiceFile::new(instance, file, (copy, self.is_guided), user);
+        let service_file = |file: &Path, copy| {
+            ServiceFile::new(instance, file, (copy, self.is_guided), role.user())
+        };
         Ok(Some([
             service_file(&chain, "fullchain.pem"),
             service_file(&key, "privkey.pem"),
@@ -455,8 +461,8 @@ impl ListenArgs {
 
     /// For a listener that is set up: applies the flags for its certificate and its monitors, and refuses another address. An instance
     /// that `is_in_use` keeps its CA.
-    pub(crate) fn apply(&self, instance: &Instance, role: &str, is_in_use: bool) -> Result {
-        instance.ensure_setting("--listen", self.listen, (role, "listen"))?;
+    pub(crate) fn apply(&self, instance: &Instance, role: ServerRole, is_in_use: bool) -> Result {
+        instance.ensure_setting("--listen", self.listen, role, "listen")?;
         match TlsListenerConfig::find(&instance.config_dir(), role) {
             Some(listener) => self.certificate.renew(instance, &listener, !is_in_use)?,
             None => self.certificate.ensure_none(role)?,
@@ -469,14 +475,15 @@ impl ListenArgs {
         &self,
         instance: &Instance,
         given: Option<&[ServiceFile; 2]>,
-        (role, host): (&str, &str),
+        role: ServerRole,
+        host: &str,
     ) -> Result {
         let Some([chain, key]) = given else {
             if !instance.etc("tls.pem").exists() {
                 crate::certificate::generate_certificate(
                     instance,
                     host,
-                    &format!("dta-{role}"),
+                    role.user(),
                     &instance.config_dir(),
                 )?;
             }
@@ -514,7 +521,7 @@ impl ListenArgs {
     pub(crate) fn listen_address(
         &self,
         instance: &Instance,
-        role: &str,
+        role: ServerRole,
         public: &str,
     ) -> Result<SocketAddr> {
         let mut address = self
@@ -523,7 +530,7 @@ impl ListenArgs {
 
         // Earlier releases chose IPv4 alone, and a repeated setup must agree with their files.
         let earlier = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
-        if self.listen.is_none() && instance.setting(role, "listen") == [earlier.to_string()] {
+        if self.listen.is_none() && instance.setting(role, "listen")? == [earlier.to_string()] {
             address = earlier;
         }
 

@@ -10,7 +10,7 @@ use cli_support::instance_files::entries;
 use cli_support::output::is_json;
 use cli_support::step_log::{self, STEP_LOG_VARIABLE};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
 use operator_protocol::armour::MAX_ARMOUR_LEN;
@@ -204,7 +204,7 @@ pub(crate) fn check_hsm_access(instance: &Instance) -> Result {
         return Ok(());
     }
 
-    let unit = instance.unit("hsm");
+    let unit = instance.unit(ServerRole::Hsm);
     let tried =
         systemctl(&["start", &unit]).and_then(|()| run_doctor(instance, &[FindingLevel::Fail]));
     stop_services(instance, &[&unit]).and(tried)
@@ -249,7 +249,7 @@ pub(crate) fn verify_records(out: &Path, plan: &Path, show_fingerprints: bool) -
 
 /// `None` unless the verifier answers.
 pub(crate) fn login_status(instance: &Instance) -> Option<verifier::VerifierStatus> {
-    let config = verifier::Config::read(&instance.config_file("verifier")).ok()?;
+    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier)).ok()?;
     verifier::call_verifier(&config, &LoginOperatorRequest::Status).ok()
 }
 
@@ -302,28 +302,29 @@ pub(crate) fn stop_services(instance: &Instance, units: &[&str]) -> Result {
 pub(crate) fn start_services(
     instance: &Instance,
     units: &[&str],
-    roles: &[&str],
+    roles: &[ServerRole],
     is_ready: impl Fn() -> bool,
 ) -> Result {
-    let instance_of = |role: &str| match role {
-        "hsm" => instance.active_hsm_instance(),
-        _ => instance.clone(),
+    let hsm_instance = instance.active_hsm_instance()?;
+    let instance_of = |role| match role {
+        ServerRole::Hsm => &hsm_instance,
+        _ => instance,
     };
 
     if instance.has_systemd() {
         systemctl(&[&["enable", "--now"], units].concat())?;
         // A target starts even if one of its services fails.
-        let services = roles.iter().map(|role| instance_of(role).unit(role));
+        let services = roles.iter().map(|&role| instance_of(role).unit(role));
         run_checked(Command::new("systemctl").arg("start").args(services))?;
     } else if let Ok(how) = std::env::var(START_WITH_VARIABLE) {
         // They may have been started a moment ago.
-        let sockets = entries(&instance.socket_dir(instance.kind().unwrap_or(InstanceKind::Dta)));
+        let sockets = entries(&instance.socket_dir(instance.kind().unwrap_or(InstanceKind::Dta)))?;
         if sockets.is_empty() {
             return Err(conflict("the services are not running yet")
                 .remedy_is(format!("run `{how}`, and then the same command again")));
         }
     } else if !is_ready() {
-        if roles.contains(&"verifier")
+        if roles.contains(&ServerRole::Verifier)
             && login_status(instance).is_some()
             && !is_login_ready(instance)
         {
@@ -333,9 +334,8 @@ pub(crate) fn start_services(
         terminal_io::print_line(
             "systemd does not run these services here. Start them in this order:",
         );
-        for role in roles {
-            let instance = instance_of(role);
-            let config = instance.config_file(role);
+        for &role in roles {
+            let config = instance_of(role).config_file(role);
             terminal_io::print_line(&format!("  dta {role} --config {} &", config.display()));
         }
         return Err(conflict("the services are not running yet")

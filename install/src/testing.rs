@@ -13,7 +13,7 @@ use audit::{AuditEvent, AuditLog, CustomerChange, LogOptions, RegistryRoots, Ver
 use base::error::error_chain;
 use base::{Error, Result};
 use cli_support::instance_files::entries;
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use login::id_tokens::{IdTokenKey, JwtAlgorithm};
 use mpin::MasterSecret;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_key};
@@ -139,7 +139,7 @@ impl TestMachine {
         );
         let customer = format!("key_file = 'customer.key'\n{}", machine.pins(1, "shop", 1));
 
-        machine.write(login.config_file("verifier"), verifier);
+        machine.write(login.config_file(ServerRole::Verifier), verifier);
         machine.write(login.etc("customer.toml"), customer);
         machine.write(login.etc("customer.key"), signing_key().to_pem().unwrap());
         machine.write(login.etc("server-share"), server_share(1));
@@ -211,7 +211,7 @@ pub(crate) fn assert_refused<T>(outcome: Result<T>, reason: &str) -> Error {
 /// Every path below `directory`, with its content if it is a file.
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut found = BTreeMap::new();
-    for path in entries(directory) {
+    for path in entries(directory).unwrap_or_default() {
         if !path.is_symlink() {
             found.extend(contents(&path));
         }
@@ -304,7 +304,7 @@ impl TestDta {
 
     pub(crate) fn anchor_dir(&self) -> PathBuf {
         self.instance
-            .path_setting("authority", "anchor_dir")
+            .path_setting(ServerRole::Authority, "anchor_dir")
             .unwrap()
     }
 

@@ -35,7 +35,7 @@ impl ProxySettings {
         let tls = listener::load_certificate(
             &config.tls_cert,
             &config.tls_key,
-            CertificateRequirements::for_role("proxy", file, Some(config.public_authority.host())),
+            CertificateRequirements::for_public_server(file, Some(config.public_authority.host())),
             server_support::tls::MinTlsVersion::Tls13,
         )?;
 

@@ -6,7 +6,8 @@ use base::Result;
 use base::error::usage;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::{
-    ANY_INSTANCE_HELP, BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, name_argument,
+    ANY_INSTANCE_HELP, BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole,
+    name_argument,
 };
 
 use super::login::verifier_client::VerifierArgs;
@@ -35,13 +36,11 @@ impl AnyInstanceArgs {
         let is_login = if instance.name.is_some() {
             instance.find_any()?.1 == InstanceKind::Login
         } else {
-            let has = |role| {
-                Instance::all(&instance.root)
-                    .iter()
-                    .any(|one| one.has_role(role))
-            };
-            let has_dta = self.dta.direct_path().is_some() || has("authority");
-            let has_login = login.explicit_path().is_some() || has("verifier");
+            // A path needs no instance. Without one, the search for the D-TA reports a directory that cannot be read.
+            let all = Instance::all(&instance.root).unwrap_or_default();
+            let has = |role| all.iter().any(|one| one.has_role(role));
+            let has_dta = self.dta.direct_path().is_some() || has(ServerRole::Authority);
+            let has_login = login.explicit_path().is_some() || has(ServerRole::Verifier);
             self.config.is_some() || has_login && !has_dta
         };
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use audit::{AuditEvent, AuditLog, EventName, LogOptions};
 use base::error::{ErrorContext, conflict, usage};
 use base::{ExitKind, Result};
+use cli_support::ServerRole;
 use cli_support::terminal_io;
 use hsm::{Config, HsmError, HsmPinState, HsmTokenId};
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
@@ -62,7 +63,7 @@ impl MachineArgs {
         let disk = self.disk.find()?;
         let configured = disk
             .instance
-            .map(|instance| instance.path_setting("authority", "anchor_dir"))
+            .map(|instance| instance.path_setting(ServerRole::Authority, "anchor_dir"))
             .transpose()?;
 
         Ok(MachinePaths {

@@ -81,7 +81,7 @@ pub(crate) fn inherit_approvers(
 
 /// The files in the current directory that may be plans.
 pub(crate) fn toml_files_here() -> Vec<PathBuf> {
-    let mut here = entries(Path::new("."));
+    let mut here = entries(Path::new(".")).unwrap_or_default();
     here.retain(|file| file.is_file() && file.extension().is_some_and(|it| it == "toml"));
     here
 }

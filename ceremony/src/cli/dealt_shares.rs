@@ -38,7 +38,7 @@ pub(crate) fn warn_if_ceremonys_copy(share: &Path) -> bool {
     };
     let beside = share
         .canonicalize()
-        .map(|real| entries(files::low_level::parent_directory(&real)));
+        .map(|real| entries(files::low_level::parent_directory(&real)).unwrap_or_default());
     if !beside.is_ok_and(|all| all.iter().any(|file| is_transcript(file))) {
         return false;
     }
@@ -79,7 +79,15 @@ impl<'a> ActiveShareSets<'a> {
     /// Only a file's name says whose it is, so nothing is deleted. The commit stands, so a failure is only a warning.
     pub(crate) fn move_void_shares(&self, out: &Path) {
         let void = out.join("void");
-        for file in entries(out).iter().filter(|file| self.is_void(file)) {
+        let files = entries(out).unwrap_or_else(|error| {
+            let what = format!(
+                "shares that cannot unlock anything may be left: {}",
+                error_chain(&error)
+            );
+            print_diagnostic("warning: ", &what);
+            Vec::new()
+        });
+        for file in files.iter().filter(|file| self.is_void(file)) {
             let what = format!(
                 "{} is from an attempt that never took effect, and cannot unlock anything.",
                 file.display()

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
-use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind};
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatePathArgs {
@@ -37,11 +37,11 @@ impl StatePathArgs {
 
         let instance = self.instance.find(InstanceKind::Dta)?;
         Ok(StatePaths {
-            state_dir: instance.path_setting("authority", "state_dir")?,
+            state_dir: instance.path_setting(ServerRole::Authority, "state_dir")?,
             hsm_config: self
                 .hsm_config
                 .clone()
-                .unwrap_or(instance.config_file("hsm")),
+                .unwrap_or(instance.config_file(ServerRole::Hsm)),
             instance: Some(instance),
         })
     }
@@ -51,11 +51,13 @@ impl StatePathArgs {
 /// its own.
 pub(crate) fn find_hsm_config(args: &InstanceArgs) -> Result<PathBuf> {
     let is_fit = |instance: &Instance| {
-        instance.active_hsm_instance().has_role("hsm")
-            && (args.name.is_some() || instance.has_role("authority"))
+        // An instance whose files cannot be read stays a candidate, so that the operator learns why.
+        let active = instance.active_hsm_instance().ok();
+        active.is_none_or(|active| active.has_role(ServerRole::Hsm))
+            && (args.name.is_some() || instance.has_role(ServerRole::Authority))
     };
     Ok(args
         .find_among("D-TA", is_fit)?
-        .active_hsm_instance()
-        .config_file("hsm"))
+        .active_hsm_instance()?
+        .config_file(ServerRole::Hsm))
 }

@@ -6,7 +6,7 @@ use base::Result;
 use base::error::usage;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
-use crate::{Instance, InstanceKind};
+use crate::{Instance, InstanceKind, ServerRole};
 
 /// The heading in `--help` of the flags that name an instance's files one by one.
 pub const BY_PATH_HEADING: &str = "For files that are not in /etc/dta";
@@ -62,8 +62,8 @@ impl InstanceArgs {
 
     /// A D-TA or a login. Without a name, a login counts only on a machine that has no D-TA.
     pub fn find_any(&self) -> Result<(Instance, InstanceKind)> {
-        let mut all = Instance::all(&self.root);
-        all.retain(|instance| instance.has_role("authority"));
+        let mut all = Instance::all(&self.root)?;
+        all.retain(|instance| instance.has_role(ServerRole::Authority));
         let instance = match all.pop() {
             Some(only) if all.is_empty() && self.name.is_none() => only,
             _ => self.find_among("instance", |instance| instance.kind().is_some())?,
@@ -75,7 +75,7 @@ impl InstanceArgs {
 
     /// The named instance or the only one, among those that pass `is_fit`. Messages call such an instance a `noun`.
     pub fn find_among(&self, noun: &str, is_fit: impl Fn(&Instance) -> bool) -> Result<Instance> {
-        let mut all = Instance::candidates(&self.root);
+        let mut all = Instance::candidates(&self.root)?;
         all.retain(is_fit);
         let names = Vec::from_iter(all.iter().map(|instance| instance.name.as_str())).join(", ");
 

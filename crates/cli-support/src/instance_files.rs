@@ -14,7 +14,7 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::{Instance, OFFSITE_BACKUP_USER};
+use crate::{Instance, OFFSITE_BACKUP_USER, ServerRole};
 
 impl Instance {
     /// An instance that is about to be written, for services that run as `users`.
@@ -75,7 +75,11 @@ impl Instance {
         Ok(())
     }
 
-    pub fn render_config(&self, role: &str, keys: &[(&str, toml::Value)]) -> (PathBuf, String) {
+    pub fn render_config(
+        &self,
+        role: ServerRole,
+        keys: &[(&str, toml::Value)],
+    ) -> (PathBuf, String) {
         let lines: String = keys
             .iter()
             .map(|(key, value)| format!("{key} = {value}\n"))
@@ -86,7 +90,7 @@ impl Instance {
         )
     }
 
-    pub fn systemd_drop_in(&self, role: &str, kind: &str, text: String) -> (PathBuf, String) {
+    pub fn systemd_drop_in(&self, role: ServerRole, kind: &str, text: String) -> (PathBuf, String) {
         (
             self.root.join(format!(
                 "etc/systemd/system/dta-{role}@{}.{kind}.d/10-setup.conf",
@@ -202,7 +206,7 @@ impl Instance {
 
     /// Creates a directory that can only be this instance's, or gives it back to `user`.
     pub fn claim_directory(&self, path: &Path, user: &str) -> Result {
-        if !entries(path).is_empty() && !self.is_owner(path, user) {
+        if !entries(path)?.is_empty() && !self.is_owner(path, user) {
             self.chown_recursive(path, user)?;
         }
         self.create_private_directory(path, user)
@@ -211,9 +215,8 @@ impl Instance {
     /// Creates a private directory for `user`. Never takes over a directory that holds another user's files.
     pub fn create_private_directory(&self, path: &Path, user: &str) -> Result {
         fs::create_dir_all(path).map_err(create_error(path))?;
-        fs::read_dir(path).map_err(create_error(path))?;
 
-        if entries(path).is_empty() {
+        if entries(path)?.is_empty() {
             fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(create_error(path))?;
             return self.chown(path, user);
         }
@@ -243,9 +246,16 @@ pub fn set_default_umask() {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
 }
 
-/// What a directory holds, by name. Empty if it cannot be read.
-pub fn entries(directory: &Path) -> Vec<PathBuf> {
-    base::files::low_level::entries(directory).unwrap_or_default()
+/// What a directory holds, by name. A path that is missing, or is no directory, holds nothing.
+pub fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
+    match files::low_level::entries(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(Vec::new()),
+        listed => listed.map_err(|error| {
+            failed(format!("cannot read {}", directory.display()))
+                .because(error)
+                .remedy_is("make that directory readable, or run the same command as root")
+        }),
+    }
 }
 
 fn groups() -> Vec<(String, u32)> {

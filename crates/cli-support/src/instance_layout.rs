@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use base::Result;
 use serde::{Deserialize, Serialize};
 
+use crate::ServerRole;
 use crate::instance_files::entries;
 
 pub const VERIFIER_USER: &str = "dta-verifier";
@@ -20,8 +22,6 @@ pub const RESTORE_MARKER: &str = "restoring";
 pub const PATH_PREFIXES: [&str; 4] = [ETC, "var/lib/dta", "var/backups/dta", "run/dta"];
 
 const ETC: &str = "etc/dta";
-/// A directory is an instance's if it configures one of these processes.
-const ROLES: [&str; 5] = ["hsm", "authority", "proxy", "verifier", "portal"];
 /// The first D-TA's authority serves its metrics here, its proxy on the next port, and so on.
 const FIRST_MONITOR_PORT: u16 = 9_464;
 
@@ -45,19 +45,28 @@ impl InstanceKind {
     }
 
     /// The process that keeps the state.
-    pub fn role(self) -> &'static str {
+    pub fn role(self) -> ServerRole {
         match self {
-            Self::Dta => "authority",
-            Self::Login => "verifier",
+            Self::Dta => ServerRole::Authority,
+            Self::Login => ServerRole::Verifier,
+        }
+    }
+
+    /// All servers of this kind, in the order in which they start.
+    pub fn roles(self) -> [ServerRole; 3] {
+        match self {
+            Self::Dta => [ServerRole::Hsm, ServerRole::Authority, ServerRole::Proxy],
+            Self::Login => [
+                ServerRole::Verifier,
+                ServerRole::Portal,
+                ServerRole::Console,
+            ],
         }
     }
 
     /// The user who owns the state and the backup folder.
     pub fn user(self) -> &'static str {
-        match self {
-            Self::Dta => "dta-authority",
-            Self::Login => VERIFIER_USER,
-        }
+        self.role().user()
     }
 
     /// The users of the services that every instance of this kind has.
@@ -101,19 +110,19 @@ impl Instance {
     }
 
     /// Every instance that configures a process below the absolute path `root`, by name.
-    pub fn all(root: &Path) -> Vec<Self> {
-        let mut all = Self::candidates(root);
-        all.retain(|instance| ROLES.iter().any(|role| instance.has_role(role)));
-        all
+    pub fn all(root: &Path) -> Result<Vec<Self>> {
+        let mut all = Self::candidates(root)?;
+        all.retain(Self::is_configured);
+        Ok(all)
     }
 
     /// Every directory that could be an instance's, such as that of a login service that has only sent its request.
-    pub fn candidates(root: &Path) -> Vec<Self> {
+    pub fn candidates(root: &Path) -> Result<Vec<Self>> {
         let etc = root.join(ETC);
-        let inner = entries(&etc);
+        let inner = entries(&etc)?;
         let names = inner.iter().filter_map(|path| path.file_name()?.to_str());
         let names = names.chain(etc.to_str());
-        names.map(|name| Self::at(name, root)).collect()
+        Ok(names.map(|name| Self::at(name, root)).collect())
     }
 
     /// The D-TA with this operator socket, if setup has laid it out.
@@ -122,7 +131,7 @@ impl Instance {
         let name = socket.parent()?.file_name()?.to_str()?;
         let instance = Self::at(name, socket.ancestors().nth(4)?);
         let is_it = socket.starts_with(instance.socket_dir(InstanceKind::Dta));
-        (is_it && instance.has_role("authority")).then_some(instance)
+        (is_it && instance.has_role(ServerRole::Authority)).then_some(instance)
     }
 
     /// The instance with this configuration file, if setup has laid it out.
@@ -138,8 +147,16 @@ impl Instance {
         !self.name.starts_with('/')
     }
 
+    /// Whether the directory configures a server. A console alone makes no instance.
+    pub fn is_configured(&self) -> bool {
+        InstanceKind::ALL
+            .into_iter()
+            .flat_map(InstanceKind::roles)
+            .any(|role| role != ServerRole::Console && self.has_role(role))
+    }
+
     /// Whether this machine runs that process for the instance.
-    pub fn has_role(&self, role: &str) -> bool {
+    pub fn has_role(&self, role: ServerRole) -> bool {
         self.config_file(role).exists()
     }
 
@@ -161,8 +178,8 @@ impl Instance {
     }
 
     /// The configuration file of one process.
-    pub fn config_file(&self, role: &str) -> PathBuf {
-        self.etc(&format!("{role}.toml"))
+    pub fn config_file(&self, role: ServerRole) -> PathBuf {
+        self.etc(&role.config_file_name())
     }
 
     /// Where setup puts the state. The configuration may name another place.
@@ -192,7 +209,7 @@ impl Instance {
 
     /// The authority's operator socket. A caller who may not read the configuration gets the usual one.
     pub fn operator_socket(&self) -> PathBuf {
-        self.path_setting("authority", "operator_socket")
+        self.path_setting(ServerRole::Authority, "operator_socket")
             .unwrap_or_else(|_| self.socket_dir(InstanceKind::Dta).join("operator.sock"))
     }
 
@@ -200,7 +217,7 @@ impl Instance {
         self.root.join(parent).join(&self.name)
     }
 
-    pub fn unit(&self, role: &str) -> String {
+    pub fn unit(&self, role: ServerRole) -> String {
         format!("dta-{role}@{}.service", self.name)
     }
 
@@ -216,13 +233,19 @@ impl Instance {
         format!(" --root {}", base::paths::shell_quote(&self.root))
     }
 
-    /// The first port of each pair that no other instance on this machine uses.
+    /// The first port of each pair that no other instance on this machine is known to use.
     pub fn monitor_ports(&self) -> impl Iterator<Item = u16> {
         let taken: String = Self::all(&self.root)
+            .unwrap_or_default()
             .iter()
             .filter(|other| other.name != self.name)
             .flat_map(|other| {
-                ["authority", "verifier", "console"].map(|role| other.config_file(role))
+                [
+                    ServerRole::Authority,
+                    ServerRole::Verifier,
+                    ServerRole::Console,
+                ]
+                .map(|role| other.config_file(role))
             })
             .flat_map(fs::read_to_string)
             .collect();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`InstanceArgs`] | finds the instance that a command line means |
 //! | [`Instance`] | knows where an instance's files, sockets and units are |
+//! | [`ServerRole`] | names one of an instance's servers |
 //! | [`instance_files`] | writes an instance's files, and gives them their owners |
 //! | [`settings`] | reads and changes single keys of an instance's configuration |
 //! | [`operator_client`] | calls a D-TA's authority |
@@ -24,6 +25,7 @@ pub mod instance_files;
 mod instance_layout;
 pub mod operator_client;
 pub mod output;
+mod server_role;
 pub mod settings;
 pub mod step_log;
 pub mod terminal_io;
@@ -37,3 +39,4 @@ pub use instance_layout::{
     INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
     PATH_PREFIXES, RESTORE_MARKER, VERIFIER_USER,
 };
+pub use server_role::ServerRole;

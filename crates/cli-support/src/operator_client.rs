@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
-use crate::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind};
+use crate::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole};
 
 /// The operator socket of a D-TA whose files lie in `/etc/dta` itself.
 const NAMELESS_SOCKET: &str = "/run/dta/operator.sock";
@@ -133,10 +133,12 @@ impl OperatorSocketArgs {
         let socket = self.path()?;
         let is_it = |instance: &Instance| {
             instance.is_named()
-                && instance.has_role("authority")
+                && instance.has_role(ServerRole::Authority)
                 && instance.operator_socket() == socket
         };
-        let found = Instance::all(&self.instance.root).into_iter().find(is_it);
+        // A caller who was given only the socket need not be allowed to read /etc/dta.
+        let all = Instance::all(&self.instance.root).unwrap_or_default();
+        let found = all.into_iter().find(is_it);
         Ok(found.or_else(|| Instance::from_operator_socket(&socket)))
     }
 

@@ -10,14 +10,18 @@ use base::text::MAX_FILE_LEN;
 use subtle::ConstantTimeEq;
 use toml_edit::{DocumentMut, Item, Value};
 
-use crate::Instance;
+use crate::{Instance, ServerRole};
 
 pub fn parse_document(text: &str) -> Result<DocumentMut> {
     base::text::parse_or_tidy(text, base::text::parse_toml).map_err(failed)
 }
 
 pub fn read(file: &Path) -> Result<DocumentMut> {
-    parse_document(&files::read_text(file, MAX_FILE_LEN)?)
+    parse_document(&files::read_text(file, MAX_FILE_LEN)?).map_err(|error| {
+        error
+            .context(format!("cannot use {}", file.display()))
+            .remedy_is("correct that file, and run the same command again")
+    })
 }
 
 /// A value, or each value of an array.
@@ -38,14 +42,17 @@ pub fn strings_at(document: &DocumentMut, key: &str) -> Vec<String> {
 }
 
 impl Instance {
-    /// The texts under a key of `ROLE.toml`.
-    pub fn setting(&self, role: &str, key: &str) -> Vec<String> {
-        let document = read(&self.config_file(role));
-        document.map(|it| strings_at(&it, key)).unwrap_or_default()
+    /// The texts under a key of `ROLE.toml`. A missing file has none, but an unreadable or damaged file is an error.
+    pub fn setting(&self, role: ServerRole, key: &str) -> Result<Vec<String>> {
+        let file = self.config_file(role);
+        if matches!(file.try_exists(), Ok(false)) {
+            return Ok(Vec::new());
+        }
+        Ok(strings_at(&read(&file)?, key))
     }
 
     /// The path under a key of `ROLE.toml`, as it is written there.
-    pub fn path_setting(&self, role: &str, key: &str) -> Result<PathBuf> {
+    pub fn path_setting(&self, role: ServerRole, key: &str) -> Result<PathBuf> {
         let file = self.config_file(role);
         let named = strings_at(&read(&file)?, key).pop().ok_or_else(|| {
             failed(format!("{} has no `{key}`", file.display())).remedy_is("add that key")
@@ -53,30 +60,43 @@ impl Instance {
         Ok(named.into())
     }
 
+    /// The path under a key of `ROLE.toml`, if there is one. A relative path starts from the instance's directory.
+    pub fn resolved_path(&self, role: ServerRole, key: &str) -> Result<Option<PathBuf>> {
+        Ok(self.setting(role, key)?.pop().map(|path| self.etc(&path)))
+    }
+
     /// The instance whose `hsm.toml` is behind the authority's `hsm_socket`. If no other one is, that is this one.
-    pub fn active_hsm_instance(&self) -> Self {
-        let socket_of =
-            |instance: &Self, role, key| Some(instance.etc(&instance.setting(role, key).pop()?));
-        let active = socket_of(self, "authority", "hsm_socket");
-        let is_active = |instance: &Self| {
-            let own = socket_of(instance, "hsm", "socket");
-            own.zip(active.as_ref())
-                .is_some_and(|(own, active)| is_same_socket(&own, active))
+    pub fn active_hsm_instance(&self) -> Result<Self> {
+        let Some(active) = self.resolved_path(ServerRole::Authority, "hsm_socket")? else {
+            return Ok(self.clone());
         };
 
-        let others = Self::all(&self.root).into_iter().filter(Self::is_named);
-        let mut all = std::iter::once(self.clone()).chain(others);
-        all.find(is_active).unwrap_or_else(|| self.clone())
+        let others = Self::all(&self.root)?.into_iter().filter(Self::is_named);
+        let mut unreadable = None;
+        for instance in std::iter::once(self.clone()).chain(others) {
+            match instance.resolved_path(ServerRole::Hsm, "socket") {
+                Ok(Some(socket)) if is_same_socket(&socket, &active) => return Ok(instance),
+                Ok(_) => {}
+                Err(error) => unreadable = unreadable.or(Some(error)),
+            }
+        }
+
+        // A file that cannot be read may be the active HSM's.
+        unreadable.map_or_else(|| Ok(self.clone()), Err)
     }
 
     /// Whether the instance's own HSM is SoftHSM2.
     pub fn is_trial(&self) -> bool {
-        self.path_setting("hsm", "module")
+        self.path_setting(ServerRole::Hsm, "module")
             .is_ok_and(|module| module.ends_with("libsofthsm2.so"))
     }
 
     /// Sets or removes keys of `ROLE.toml`, and keeps its comments. Returns whether that has changed the file.
-    pub fn update_settings(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
+    pub fn update_settings(
+        &self,
+        role: ServerRole,
+        keys: &[(&str, Option<String>)],
+    ) -> Result<bool> {
         let file = self.config_file(role);
         let mut document = read(&file)?;
         let mut is_changed = false;
@@ -102,11 +122,14 @@ impl Instance {
         &self,
         flag: &str,
         given: Option<impl ToString>,
-        (role, key): (&str, &str),
+        role: ServerRole,
+        key: &str,
     ) -> Result {
-        let given = given.map(|it| it.to_string());
-        let in_force = self.setting(role, key);
-        if given.is_none_or(|given| in_force.contains(&given)) {
+        let Some(given) = given else {
+            return Ok(());
+        };
+        let in_force = self.setting(role, key)?;
+        if in_force.contains(&given.to_string()) {
             return Ok(());
         }
 

@@ -59,15 +59,15 @@ impl BackupSet {
     }
 
     /// Each set of which `folder` has a file, the oldest first.
-    pub(crate) fn list(folder: &Path) -> Vec<Self> {
+    pub(crate) fn list(folder: &Path) -> Result<Vec<Self>> {
         let mut all = Vec::from_iter(
-            entries(folder)
+            entries(folder)?
                 .iter()
                 .filter_map(|file| Self::from_file(file)),
         );
         all.sort();
         all.dedup();
-        all
+        Ok(all)
     }
 
     pub(crate) fn hashes(&self) -> Result<[Hash; 2]> {
@@ -90,17 +90,17 @@ impl BackupSet {
         let stamped_at = modified(&stamp.path(folder))?;
         let is_before =
             |set: &Self| modified(&set.config_file()).is_some_and(|it| it <= stamped_at);
-        Self::list(folder).into_iter().rfind(is_before)
+        Self::list(folder).ok()?.into_iter().rfind(is_before)
     }
 
     /// A set whose name sorts after all others, even after one from a clock that was ahead.
-    pub(super) fn next(folder: &Path, kind: InstanceKind) -> Self {
-        let last = Self::list(folder).iter().filter_map(Self::time).max();
+    pub(super) fn next(folder: &Path, kind: InstanceKind) -> Result<Self> {
+        let last = Self::list(folder)?.iter().filter_map(Self::time).max();
         let time = unix_seconds().max(last.map_or(0, |last| last + 1));
-        Self {
+        Ok(Self {
             stem: folder.join(format!("{PREFIX}{}", file_timestamp(time))),
             kind,
-        }
+        })
     }
 
     /// The time in the set's name, in Unix seconds.
@@ -118,8 +118,10 @@ impl BackupSet {
 
         // Complete and incomplete sets are counted separately. A login service without a recovery key has no complete
         // set.
-        let (complete, others): (Vec<_>, Vec<_>) =
-            Self::list(folder).into_iter().partition(Self::is_complete);
+        let (complete, others): (Vec<_>, Vec<_>) = Self::list(folder)
+            .unwrap_or_default()
+            .into_iter()
+            .partition(Self::is_complete);
         for sets in [complete, others] {
             let written = sets.iter().filter_map(Self::written_on);
             let past_days = BTreeSet::from_iter(written.filter(|day| *day < today));
@@ -173,7 +175,7 @@ mod tests {
 
     /// Adds a set that seems to be from this day, counted from 1970.
     fn add(folder: &Path, day: u64, is_whole: bool) -> BackupSet {
-        let set = BackupSet::next(folder, InstanceKind::Dta);
+        let set = BackupSet::next(folder, InstanceKind::Dta).unwrap();
         let state = fs::File::create(set.state_file()).unwrap();
         let written = SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
         state.set_modified(written).unwrap();
@@ -190,7 +192,7 @@ mod tests {
         let made = Vec::from_iter(days.map(|day| add(folder.path(), day, true)));
 
         BackupSet::prune(folder.path());
-        assert_eq!(BackupSet::list(folder.path()), made);
+        assert_eq!(BackupSet::list(folder.path()).unwrap(), made);
     }
 
     #[test]
@@ -200,7 +202,7 @@ mod tests {
 
         BackupSet::prune(folder.path());
         assert_eq!(
-            BackupSet::list(folder.path()),
+            BackupSet::list(folder.path()).unwrap(),
             [&made[2..32], &made[34..]].concat()
         );
     }

@@ -21,7 +21,9 @@ use cli_support::instance_files::{entries, group_name};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::settings::{parse_document, values};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER};
+use cli_support::{
+    INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER, ServerRole,
+};
 use login_server::verifier::LoadedVerifierConfig;
 use login_server::verifier::database::SEEN_DIR;
 use quorum::FormatVersion1;
@@ -86,7 +88,7 @@ impl ConfigBackup {
             InstanceKind::Dta => {
                 collector.add_dta(instance)?;
                 let instances = instances_by_serial(instance);
-                for other in other_hsm_instances(instance, &instances) {
+                for other in other_hsm_instances(instance, &instances)? {
                     collector.add_hsm_instance(&other)?;
                     hsm_instances.push(other.name);
                 }
@@ -98,7 +100,7 @@ impl ConfigBackup {
         }
 
         collector.ensure_included(&required_files(instance, kind)?)?;
-        collector.leave_out_the_rest(&instance.config_dir());
+        collector.leave_out_the_rest(&instance.config_dir())?;
 
         // The state may lie in the instance's directory, and has its own backup. No restore needs the anchor.
         for key in ["state_dir", "anchor_dir"] {
@@ -111,13 +113,13 @@ impl ConfigBackup {
         }
 
         let mut units = Vec::new();
-        for path in entries(&instance.root.join(UNITS_DIR)) {
+        for path in entries(&instance.root.join(UNITS_DIR))? {
             let name = file_name(&path);
             let is_ours = |unit: &str| is_unit_of(unit, &instance.name) || is_unit_of(unit, "");
             if name.strip_suffix(".d").is_some_and(is_ours) {
                 collector.add_drop_ins(&path)?;
             } else if name.ends_with(".wants") {
-                let enabled = entries(&path).into_iter().map(|link| file_name(&link));
+                let enabled = entries(&path)?.into_iter().map(|link| file_name(&link));
                 units.extend(enabled.filter(|unit| is_unit_of(unit, &instance.name)));
             }
         }
@@ -165,12 +167,13 @@ fn required_files(instance: &Instance, kind: InstanceKind) -> Result<Vec<PathBuf
     let mut needed = vec![instance.config_file(kind.role())];
     match kind {
         InstanceKind::Dta => {
-            let file = instance.active_hsm_instance().config_file("hsm");
+            let file = instance.active_hsm_instance()?.config_file(ServerRole::Hsm);
             hsm::Config::read(&file)?;
             needed.push(file);
         }
         InstanceKind::Login => {
-            let config = LoadedVerifierConfig::read(&instance.config_file("verifier"))?.config;
+            let config =
+                LoadedVerifierConfig::read(&instance.config_file(ServerRole::Verifier))?.config;
             needed.extend(config.key_files()?);
             needed.extend(config.files().filter(|file| file.exists()).cloned());
         }
@@ -192,13 +195,16 @@ fn instances_by_serial(instance: &Instance) -> BTreeMap<String, String> {
 }
 
 /// The instances in `by_serial` and that of the active HSM, except the D-TA's own.
-fn other_hsm_instances(instance: &Instance, by_serial: &BTreeMap<String, String>) -> Vec<Instance> {
-    let active = instance.active_hsm_instance().name;
+fn other_hsm_instances(
+    instance: &Instance,
+    by_serial: &BTreeMap<String, String>,
+) -> Result<Vec<Instance>> {
+    let active = instance.active_hsm_instance()?.name;
     let names = BTreeSet::from_iter(by_serial.values().chain([&active]));
     let others = names.into_iter().filter(|name| **name != instance.name);
-    others
+    Ok(others
         .map(|name| Instance::at(name, &instance.root))
-        .collect()
+        .collect())
 }
 
 /// Whether a D-TA needs this file of its directory.
@@ -240,7 +246,7 @@ pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
     let instance = &service.instance;
     let mut files = BTreeSet::from([service.file.clone(), instance.etc("hsm.env")]);
     for name in [instance.name.as_str(), ""] {
-        let drop_ins = entries(&instance.root.join(hsm_drop_ins(name)));
+        let drop_ins = entries(&instance.root.join(hsm_drop_ins(name))).unwrap_or_default();
         files.extend(
             drop_ins
                 .into_iter()
@@ -360,7 +366,7 @@ impl<'a> FileCollector<'a> {
             self.add_file(&file, &file)?;
         }
         // This lists `hsm.env` as left out if it is not world-readable.
-        self.leave_out_the_rest(&instance.etc("hsm.env"));
+        self.leave_out_the_rest(&instance.etc("hsm.env"))?;
 
         self.add_drop_ins(&instance.root.join(hsm_drop_ins(&instance.name)))
     }
@@ -376,7 +382,7 @@ impl<'a> FileCollector<'a> {
             }
         }
 
-        self.leave_out_the_rest(directory);
+        self.leave_out_the_rest(directory)?;
         Ok(())
     }
 
@@ -408,7 +414,7 @@ impl<'a> FileCollector<'a> {
             .map_err(|error| unreadable(directory, &error))?;
 
         self.push(directory, directory, &found, BackedUpContent::Directory)?;
-        Ok(entries(directory))
+        entries(directory)
     }
 
     /// Adds the file `source` under the path `destination`. Returns whether the backup holds it.
@@ -535,19 +541,21 @@ impl<'a> FileCollector<'a> {
     }
 
     /// Lists all at or below `path` that the backup does not hold.
-    fn leave_out_the_rest(&mut self, path: &Path) {
+    fn leave_out_the_rest(&mut self, path: &Path) -> Result {
         let destination = self.relative_to_root(path);
         if !self
             .files
             .iter()
             .any(|known| known.path.starts_with(destination))
         {
-            return self.leave_out(path);
+            self.leave_out(path);
+            return Ok(());
         }
 
-        for inner in entries(path).iter().filter(|it| !is_temporary(it)) {
-            self.leave_out_the_rest(inner);
+        for inner in entries(path)?.iter().filter(|it| !is_temporary(it)) {
+            self.leave_out_the_rest(inner)?;
         }
+        Ok(())
     }
 
     /// Adds the files that a table names, at any depth. Its relative paths start from `base`. `has_moved` means that

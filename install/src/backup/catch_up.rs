@@ -166,8 +166,12 @@ pub fn catch_up(args: &InstanceArgs) -> Result {
     let freshness = |stamp| live.freshness(stamp, &instance.backup_folder(kind));
     let due = match (freshness(BackupStampFile::LastBackup), kind) {
         (BackupFreshness::Outdated, _) if live.is_sealed => None,
-        (BackupFreshness::Outdated, InstanceKind::Dta) => Some(instance.unit("backup")),
-        (BackupFreshness::Outdated, InstanceKind::Login) => Some(instance.unit("login-backup")),
+        (BackupFreshness::Outdated, InstanceKind::Dta) => {
+            Some(format!("dta-backup@{}.service", instance.name))
+        }
+        (BackupFreshness::Outdated, InstanceKind::Login) => {
+            Some(format!("dta-login-backup@{}.service", instance.name))
+        }
         _ => off_site::unit(&instance).filter(|_| {
             live.awaits_copy
                 || freshness(BackupStampFile::LastOffsiteCopy) == BackupFreshness::Outdated

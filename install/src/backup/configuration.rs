@@ -5,7 +5,9 @@ use std::path::{Component, Path, PathBuf};
 
 use base::error::refused;
 use base::{Hash, Result};
-use cli_support::{Instance, InstanceKind, PATH_PREFIXES, parse_instance_name, settings};
+use cli_support::{
+    Instance, InstanceKind, PATH_PREFIXES, ServerRole, parse_instance_name, settings,
+};
 use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
@@ -169,7 +171,7 @@ impl ConfigBackup {
     }
 
     /// The text under a key of `ROLE.toml`, as it was on the old machine.
-    pub(crate) fn setting(&self, role: &str, key: &str) -> Option<String> {
+    pub(crate) fn setting(&self, role: ServerRole, key: &str) -> Option<String> {
         let path = format!("etc/dta/{}/{role}.toml", self.name);
         let file = self.files.iter().find(|one| one.path == Path::new(&path))?;
         settings::strings_at(&settings::parse_document(file.content.text()?).ok()?, key).pop()
@@ -198,8 +200,12 @@ impl ConfigBackup {
             (role, "operator_socket", sockets.join("operator.sock")),
             (role, "proxy_socket", sockets.join("authority.sock")),
             (role, "portal_socket", sockets.join("verifier.sock")),
-            ("hsm", "socket", sockets.join("hsm.sock")),
-            ("console", "verifier_socket", sockets.join("console.sock")),
+            (ServerRole::Hsm, "socket", sockets.join("hsm.sock")),
+            (
+                ServerRole::Console,
+                "verifier_socket",
+                sockets.join("console.sock"),
+            ),
         ] {
             if let Some(old) = self.setting(role, key)
                 && old.starts_with('/')
@@ -315,7 +321,7 @@ mod tests {
         let value = |json: &[u8]| serde_json::from_slice::<serde_json::Value>(json).unwrap();
         assert_eq!(value(&parsed.to_json()), value(VERSION_1.as_bytes()));
         assert_eq!(
-            parsed.setting("hsm", "socket").unwrap(),
+            parsed.setting(ServerRole::Hsm, "socket").unwrap(),
             "/run/dta/east/hsm.sock"
         );
     }
@@ -369,7 +375,7 @@ mod tests {
 
         let other = Instance::at("east-2", root.path());
         std::fs::create_dir_all(other.config_dir()).unwrap();
-        std::fs::write(other.config_file("authority"), "").unwrap();
+        std::fs::write(other.config_file(ServerRole::Authority), "").unwrap();
         parsed.exclude_other_services(root.path());
         assert_eq!(parsed.files.len(), 1);
     }

@@ -290,9 +290,7 @@ fn grant_write_access(instance: &Instance, destination: &Path) -> Result {
     }
 
     // A directory with files in it may be somebody else's, who would lose it with its owner.
-    let is_unused = entries(destination)
-        .iter()
-        .all(|entry| entry.ends_with("lost+found"));
+    let is_unused = entries(destination).is_ok_and(|found| found.is_empty());
     if is_unused && instance.chown(destination, OFFSITE_BACKUP_USER).is_ok() && can_write()? {
         return Ok(());
     }

@@ -61,8 +61,9 @@ impl Destination {
         let copy = self.copy_path();
         self.ensure_another_disk(&copy)?;
         self.ensure_replaceable(&copy, progress)?;
-        // The operator's own program may copy the folder's contents instead of the folder.
-        if !BackupSet::list(&self.directory).is_empty() {
+        // The operator's own program may copy the folder's contents instead of the folder. A directory that
+        // cannot be listed is usable, because only the copy's own folder is replaced.
+        if BackupSet::list(&self.directory).is_ok_and(|sets| !sets.is_empty()) {
             self.ensure_replaceable(&self.directory, progress)?;
         }
 
@@ -87,7 +88,7 @@ impl Destination {
             let has_copied = BackupStampFile::LastOffsiteCopy
                 .path(&this.folder())
                 .exists();
-            if has_copied && entries(&this.directory).is_empty() && !this.is_mount_point() {
+            if has_copied && !this.is_mount_point() && entries(&this.directory)?.is_empty() {
                 let what = format!("{} is empty", this.directory.display());
                 return Err(refused(what).remedy_is(format!(
                     "mount its disk, and copy again. If the disk is new, let {OFFSITE_BACKUP_USER} create {}",
@@ -230,7 +231,7 @@ impl Destination {
         }
 
         if !self.owns(copy, progress) {
-            let contents = match BackupSet::list(copy).last() {
+            let contents = match BackupSet::list(copy)?.last() {
                 Some(set) => format!("the backups of another {}", set.kind.noun()),
                 None => "files that are not this instance's backups".to_owned(),
             };
@@ -270,6 +271,7 @@ impl Destination {
         }
 
         let mut states = BackupSet::list(copy)
+            .unwrap_or_default()
             .into_iter()
             .map(|set| set.state_file());
         let Some(newest) = states.rfind(|state| state.exists()) else {
@@ -339,7 +341,7 @@ impl Destination {
 fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
     let set = stamp.and_then(|stamp| BackupSet::from_file(&directory.join(&stamp.backup)));
     let Some((set, stamp)) = set.zip(stamp) else {
-        return match BackupSet::list(directory).is_empty() {
+        return match BackupSet::list(directory)?.is_empty() {
             true => Err(conflict(format!(
                 "{} contains no backup",
                 directory.display()

@@ -8,7 +8,7 @@ use std::path::Path;
 use base::Hash;
 use ceremony::cli::backup::read_backup;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use login_server::verifier;
 use operator_protocol::operator::AuthorityState;
 use quorum::ManifestChain;
@@ -62,7 +62,7 @@ impl LiveStateSummary {
     }
 
     fn query_login(instance: &Instance) -> Option<Self> {
-        let config = verifier::Config::read(&instance.config_file("verifier")).ok()?;
+        let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier)).ok()?;
         Some(Self {
             state_digest: config.fingerprint().ok(),
             ..Self::default()

@@ -34,7 +34,7 @@ use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER};
+use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER, ServerRole};
 use login_server::verifier;
 use operator_protocol::holder::x25519;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
@@ -257,7 +257,7 @@ fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
         let _lock = lock_folder(instance, kind)?;
 
         off_site::wait_for_next_second(&folder);
-        let set = BackupSet::next(&folder, kind);
+        let set = BackupSet::next(&folder, kind)?;
         let written = match login {
             Some(login) => write_login(login, &set, configuration),
             None => write_dta(instance, &set, configuration),
@@ -299,7 +299,7 @@ fn lock_folder(instance: &Instance, kind: InstanceKind) -> Result<File> {
 }
 
 fn write_dta(instance: &Instance, set: &BackupSet, configuration: Result<ConfigBackup>) -> Result {
-    let config: authority::Config = load(&instance.config_file("authority"))?;
+    let config: authority::Config = load(&instance.config_file(ServerRole::Authority))?;
     ceremony::cli::backup::create(
         &OperatorSocketArgs::from_path(config.operator_socket),
         &set.state_file(),
@@ -348,7 +348,7 @@ struct LoginKeys {
 
 impl LoginKeys {
     fn read(instance: &Instance) -> Result<Self> {
-        let config = verifier::Config::read(&instance.config_file("verifier"))?;
+        let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
         Ok(Self {
             state_digest: config.fingerprint(),
             recipient: recovery_key::recipient(instance)?,
@@ -502,6 +502,7 @@ fn grant_group_read(path: &Path, group: u32) {
     }
 
     entries(path)
+        .unwrap_or_default()
         .iter()
         .for_each(|entry| grant_group_read(entry, group));
 }

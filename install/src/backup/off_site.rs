@@ -234,7 +234,7 @@ impl FolderVersion {
 
         Ok(Self {
             stamp: BackupStampFile::LastBackup.read(folder),
-            newest: BackupSet::list(folder).pop(),
+            newest: BackupSet::list(folder)?.pop(),
         })
     }
 }
@@ -272,7 +272,7 @@ pub(super) fn wait_for_next_second(folder: &Path) {
 /// The unit that copies this instance's folder, if there is one.
 pub(crate) fn unit(instance: &Instance) -> Option<String> {
     (instance.has_systemd() && instance.etc(OFFSITE_BACKUP_COMMAND).exists())
-        .then(|| instance.unit("copy"))
+        .then(|| format!("dta-copy@{}.service", instance.name))
 }
 
 /// Whether the folder's last backup is recorded as copied.

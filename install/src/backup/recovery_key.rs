@@ -210,7 +210,7 @@ pub(crate) fn belongs_to(instance: &Instance, file: &Path) -> bool {
         return true;
     }
 
-    let backups = BackupSet::list(&instance.backup_folder(InstanceKind::Login));
+    let backups = BackupSet::list(&instance.backup_folder(InstanceKind::Login)).unwrap_or_default();
     backups.iter().map(BackupSet::config_file).any(|backup| {
         low_level::read_regular(&backup, MAX_CONFIGURATION_LEN)
             .is_ok_and(|bytes| decrypt(&key, &backup, &bytes).is_ok())

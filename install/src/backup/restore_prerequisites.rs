@@ -16,7 +16,7 @@ use base::text::MAX_FILE_LEN;
 use ceremony::cli::backup::read_backup;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use operator_protocol::operator::StatusReport;
 use quorum::Manifest;
 use server_support::backup_stamps::BackupStampFile;
@@ -133,7 +133,7 @@ fn list_items(
     // removed, the active one inherits them.
     let is_own = |hsm: &CurrentHsm| {
         let mut service = hsm.service.iter();
-        service.any(|service| service.file == instance.config_file("hsm"))
+        service.any(|service| service.file == instance.config_file(ServerRole::Hsm))
     };
     let plain = hsms.iter().position(is_own).unwrap_or(0);
 

@@ -32,7 +32,7 @@ fn begin_set(instance: &Instance, kind: InstanceKind, state: &[u8]) -> (BackupSe
     let folder = instance.backup_folder(kind);
     fs::create_dir_all(&folder).unwrap();
 
-    let set = BackupSet::next(&folder, kind);
+    let set = BackupSet::next(&folder, kind).unwrap();
     fs::write(set.state_file(), state).unwrap();
     (set, ConfigBackup::capture(instance, kind).unwrap())
 }

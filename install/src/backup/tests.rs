@@ -87,7 +87,7 @@ fn the_copy_of_another_log_is_kept_and_not_overwritten() {
     dta.log_change(0);
     dta.back_up();
 
-    let kept = entries(&dta.folder().join(OLD_LOGS_DIR));
+    let kept = entries(&dta.folder().join(OLD_LOGS_DIR)).unwrap();
     let kept = kept
         .iter()
         .map(|old| dta.machine.read(old.join("log/checkpoint")));
@@ -101,7 +101,12 @@ fn a_failed_backup_removes_no_earlier_one() {
     let folder = east.backup_folder(InstanceKind::Dta);
     // So many backups of one day are due to be thinned.
     for _ in 0..110 {
-        machine.write(BackupSet::next(&folder, InstanceKind::Dta).state_file(), "");
+        machine.write(
+            BackupSet::next(&folder, InstanceKind::Dta)
+                .unwrap()
+                .state_file(),
+            "",
+        );
     }
 
     machine.assert_refuses("operator.sock", || create(&east, InstanceKind::Dta));

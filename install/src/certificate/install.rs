@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use base::error::{error_chain, failed, refused, usage};
 use base::files::{self, FileVisibility};
 use base::{Error, Result};
+use clap::ValueEnum;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cli_support::instance_files::{can_read, create_error};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, InstanceArgs};
+use cli_support::{Instance, InstanceArgs, ServerRole};
 use rustls::pki_types::CertificateDer;
 use server_support::certificates::{
     CertificateChain, ChainTrust, ConfiguredCertificate, RenewalRegression, certificates_to_pem,
@@ -61,10 +63,15 @@ pub struct CertificateInstallArgs {
     #[arg(long)]
     force: bool,
     /// Install the certificate only for this service, even if it covers other services' host names.
-    #[arg(long, value_name = "ROLE", value_parser = ["proxy", "portal", "console"])]
-    only: Option<String>,
+    #[arg(long, value_name = "ROLE", value_parser = tls_role_parser())]
+    only: Option<ServerRole>,
     #[command(flatten)]
     instance: InstanceArgs,
+}
+
+fn tls_role_parser() -> impl TypedValueParser<Value = ServerRole> {
+    PossibleValuesParser::new(TlsListenerConfig::ROLES.map(ServerRole::name))
+        .try_map(|name| ServerRole::from_str(&name, false))
 }
 
 pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
@@ -80,7 +87,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         }
     };
 
-    let mut instances = Instance::all(&args.instance.root);
+    let mut instances = Instance::all(&args.instance.root)?;
     instances.retain(|instance| {
         instance.is_named()
             && args
@@ -101,19 +108,19 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     let mut hosts = Vec::new();
     for instance in &instances {
         for listener in listeners_of(instance) {
-            if args.only.as_ref().is_some_and(|role| role != listener.role) {
+            if args.only.is_some_and(|role| role != listener.role) {
                 continue;
             }
 
             hosts.extend(listener.callers.host.clone());
             let is_meant = match (&chain, listener.host()) {
-                (None, _) => listener.role != "console",
+                (None, _) => listener.role != ServerRole::Console,
                 (Some(chain), Some(host)) => covers_host(chain, host)?,
                 (Some(_), None) => args.instance.name.is_some(),
             };
             if is_meant {
                 chosen.push((
-                    Instance::new(&instance.name, &instance.root, &[listener.user])?,
+                    Instance::new(&instance.name, &instance.root, &[listener.role.user()])?,
                     listener,
                 ));
             }
@@ -184,7 +191,7 @@ fn renew_each(
     for ((instance, listener), checked) in chosen.iter().zip(checked) {
         match checked.and_then(|one| one.install().map(|()| one.new.days_left())) {
             Ok(days) => done.push(
-                serde_json::json!({ "name": instance.name, "role": listener.role, "days_left": days }),
+                serde_json::json!({ "name": instance.name, "role": listener.role.name(), "days_left": days }),
             ),
             Err(error) => failures.push((
                 is_other_ca_error(&error),
@@ -314,8 +321,12 @@ impl CertificateRenewal<'_> {
         if let CertificateSource::SelfSigned = self.source {
             let directory = tempfile::tempdir_in(instance.config_dir()).map_err(failed)?;
             let host = listener.host().unwrap_or("localhost");
-            let [chain, key, ca] =
-                super::generate_certificate(instance, host, listener.user, directory.path())?;
+            let [chain, key, ca] = super::generate_certificate(
+                instance,
+                host,
+                listener.role.user(),
+                directory.path(),
+            )?;
             let generated = CertificateRenewal {
                 source: CertificateSource::Files(&chain, Some(&key)),
                 ca_file: Some(&ca),
@@ -328,7 +339,7 @@ impl CertificateRenewal<'_> {
         let cas = self.ca_file.map(read_cas).transpose()?;
         let is_in_place = matches!(self.source, CertificateSource::Files(chain, key)
             if [chain, key.unwrap_or(&listener.files[1])] == listener.files
-                && listener.files.iter().all(|file| !instance.is_system || can_read(listener.user, file)));
+                && listener.files.iter().all(|file| !instance.is_system || can_read(listener.role.user(), file)));
 
         // First, callers must accept the certificate under the CAs that they will trust from now on. No flag overrules
         // that.
@@ -405,10 +416,14 @@ impl ValidatedRenewal<'_> {
         if has_moved || self.is_forced {
             is_due &= steps::reload(instance, &unit, self.was_served)?;
         }
-        if role == "portal" && has_other_ca && instance.has_role("console") {
+        if role == ServerRole::Portal && has_other_ca && instance.has_role(ServerRole::Console) {
             let ca = super::recorded_ca(instance).map(|file| file.display().to_string());
-            instance.update_settings("console", &[("ca_file", ca)])?;
-            steps::reload(instance, &instance.unit("console"), self.was_served)?;
+            instance.update_settings(ServerRole::Console, &[("ca_file", ca)])?;
+            steps::reload(
+                instance,
+                &instance.unit(ServerRole::Console),
+                self.was_served,
+            )?;
         }
 
         let is_served = || {
@@ -447,7 +462,7 @@ impl ValidatedRenewal<'_> {
             print_wrapped(
                 "Next: ",
                 match role {
-                    "proxy" => {
+                    ServerRole::Proxy => {
                         "customers must trust the new CA. For a login service, run `dta customer accept` again and \
                          have its operator pass the new answer file to `dta login change`."
                     }
@@ -489,14 +504,19 @@ impl ValidatedRenewal<'_> {
             |file: &PathBuf| file.parent() == Some(&instance.config_dir()) && !file.is_symlink();
         let [chain_file, key_file] = match listener.role {
             _ if listener.files.iter().all(is_ours) => listener.files.clone(),
-            "console" => ["console.pem", "console.key"].map(|name| instance.etc(name)),
+            ServerRole::Console => ["console.pem", "console.key"].map(|name| instance.etc(name)),
             _ => ["fullchain.pem", "privkey.pem"].map(|name| instance.etc(name)),
         };
 
         let chain = certificates_to_pem(&self.new.chain.certificates());
         let key = self.identity.key_pem();
         let put_secret = |text: &str| {
-            instance.write_file(&key_file, text.as_bytes(), (listener.user, None), 0o600)
+            instance.write_file(
+                &key_file,
+                text.as_bytes(),
+                (listener.role.user(), None),
+                0o600,
+            )
         };
 
         if chain_file == key_file {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::Result;
+use cli_support::ServerRole;
 use login_server::portal_protocol::PortalAudience;
 use login_server::{portal, verifier};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -21,9 +22,7 @@ use server_support::tls::{PemFileSetting, TlsIdentity};
 use crate::ping::{connect_tcp, listener_address};
 
 pub(crate) struct TlsListenerConfig {
-    /// `proxy`, `portal` or `console`
-    pub(crate) role: &'static str,
-    pub(crate) user: &'static str,
+    pub(crate) role: ServerRole,
     pub(crate) callers: CertificateRequirements,
     pub(crate) listen: SocketAddr,
     /// The port in a proxy's public name.
@@ -33,23 +32,22 @@ pub(crate) struct TlsListenerConfig {
 }
 
 impl TlsListenerConfig {
-    pub(crate) const ROLES: [&str; 3] = ["proxy", "portal", "console"];
+    pub(crate) const ROLES: [ServerRole; 3] =
+        [ServerRole::Proxy, ServerRole::Portal, ServerRole::Console];
 
     /// `None` if `directory` does not configure that role, or configures it without TLS.
-    pub(crate) fn read(directory: &Path, role: &str) -> Result<Option<Self>> {
-        let file = directory.join(format!("{role}.toml"));
+    pub(crate) fn read(directory: &Path, role: ServerRole) -> Result<Option<Self>> {
+        let file = directory.join(role.config_file_name());
         if !file.exists() {
             return Ok(None);
         }
 
         Ok(match role {
-            "proxy" => {
+            ServerRole::Proxy => {
                 let config: proxy::Config = load(&file)?;
                 Some(Self {
-                    role: "proxy",
-                    user: "dta-proxy",
-                    callers: CertificateRequirements::for_role(
-                        role,
+                    role,
+                    callers: CertificateRequirements::for_public_server(
                         &file,
                         Some(config.public_authority.host()),
                     ),
@@ -58,7 +56,7 @@ impl TlsListenerConfig {
                     files: [config.tls_cert, config.tls_key],
                 })
             }
-            "portal" => {
+            ServerRole::Portal => {
                 let config = portal::Config::read(&file)?;
                 let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
                 let host = verifier.map(|verifier| {
@@ -70,35 +68,29 @@ impl TlsListenerConfig {
                 });
 
                 config.tls_cert.zip(config.tls_key).map(|files| Self {
-                    role: "portal",
-                    user: "dta-portal",
-                    callers: CertificateRequirements::for_role(role, &file, host),
+                    role,
+                    callers: CertificateRequirements::for_public_server(&file, host),
                     listen: config.listen,
                     public_port: None,
                     files: files.into(),
                 })
             }
-            "console" => {
+            ServerRole::Console => {
                 let config = login_console::Config::read(&file)?;
                 config.tls_cert.zip(config.tls_key).map(|files| Self {
-                    role: "console",
-                    user: "dta-console",
-                    callers: CertificateRequirements::for_role(
-                        role,
-                        &file,
-                        Some(config.url.host()),
-                    ),
+                    role,
+                    callers: CertificateRequirements::for_console(&file, Some(config.url.host())),
                     listen: config.listen,
                     public_port: None,
                     files: files.into(),
                 })
             }
-            _ => None,
+            ServerRole::Hsm | ServerRole::Authority | ServerRole::Verifier => None,
         })
     }
 
     /// Like [`Self::read`], but ignores an unreadable file, which the doctor reports.
-    pub(crate) fn find(directory: &Path, role: &str) -> Option<Self> {
+    pub(crate) fn find(directory: &Path, role: ServerRole) -> Option<Self> {
         Self::read(directory, role).ok().flatten()
     }
 

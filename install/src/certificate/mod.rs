@@ -11,9 +11,9 @@ use base::error::refused;
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use base::{Error, ExitKind, Result};
-use cli_support::Instance;
 use cli_support::instance_files::{can_read, create_error};
 use cli_support::terminal_io::print_wrapped;
+use cli_support::{Instance, ServerRole};
 use rustls::pki_types::CertificateDer;
 pub(crate) use server_support::certificates::CA_FILE;
 use server_support::certificates::{
@@ -129,7 +129,7 @@ pub(crate) fn recorded_ca(instance: &Instance) -> Option<PathBuf> {
 
 /// The recorded CA, unless the proxy's certificate has since come from another.
 pub fn proxy_ca(instance: &Instance) -> Option<PathBuf> {
-    let proxy = TlsListenerConfig::find(&instance.config_dir(), "proxy")
+    let proxy = TlsListenerConfig::find(&instance.config_dir(), ServerRole::Proxy)
         .and_then(|proxy| proxy.configured_certificate().ok());
     recorded_ca(instance)
         .filter(|ca| proxy.is_none_or(|it| is_trusted(&it.chain, Some(ca)).unwrap_or(false)))

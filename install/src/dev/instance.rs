@@ -12,7 +12,7 @@ use base::files::{self, FileVisibility};
 use base::{Error, Result};
 use ceremony::keys::dev_key;
 use cli_support::instance_files::{create_error, entries};
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use rustix::process::Pid;
 use tokio::net::TcpSocket;
 
@@ -42,7 +42,7 @@ pub(super) struct DevInstance {
     top: PathBuf,
     directory: PathBuf,
     instance: Instance,
-    servers: Vec<(&'static str, Pid)>,
+    servers: Vec<(ServerRole, Pid)>,
 }
 
 impl DevInstance {
@@ -115,7 +115,11 @@ impl DevInstance {
     pub(super) fn check_servers(&self, processes: &ChildProcesses) -> Result {
         for (role, id) in &self.servers {
             if let Some(status) = processes.status(*id) {
-                return Err(exit_error(role, status, &[&self.log_file(role)]));
+                return Err(exit_error(
+                    role.name(),
+                    status,
+                    &[&self.log_file(role.name())],
+                ));
             }
         }
         Ok(())
@@ -128,7 +132,7 @@ impl DevInstance {
         self.run(processes, &format!("setup dev {root} --softhsm {listener}"))?;
 
         // The usual ports for monitoring may belong to a real instance, or to a second `dta dev`.
-        for role in ["authority", "proxy"] {
+        for role in [ServerRole::Authority, ServerRole::Proxy] {
             self.instance
                 .update_settings(role, &[("monitor_listen", None)])?;
         }
@@ -147,7 +151,7 @@ impl DevInstance {
         self.run(processes, &ceremony)?;
 
         // The ceremony puts a random id into the share's name, and tests need a name that they know.
-        let share = entries(&self.directory.join("ceremony"))
+        let share = entries(&self.directory.join("ceremony"))?
             .into_iter()
             .find(|file| file.extension().is_some_and(|ending| ending == "share"))
             .ok_or_else(|| failed("the ceremony has written no share"))?;
@@ -160,11 +164,13 @@ impl DevInstance {
         let answers = |name: &str| UnixStream::connect(sockets.join(name)).is_ok();
         let address = self.address;
 
-        self.start_server(processes, "hsm", || answers("hsm.sock"))?;
-        self.start_server(processes, "authority", || {
+        self.start_server(processes, ServerRole::Hsm, || answers("hsm.sock"))?;
+        self.start_server(processes, ServerRole::Authority, || {
             answers("operator.sock") && answers("authority.sock")
         })?;
-        self.start_server(processes, "proxy", || TcpStream::connect(address).is_ok())
+        self.start_server(processes, ServerRole::Proxy, || {
+            TcpStream::connect(address).is_ok()
+        })
     }
 
     fn add_customer(&self, processes: &mut ChildProcesses) -> Result<(), StopReason> {
@@ -195,11 +201,11 @@ impl DevInstance {
     fn start_server(
         &mut self,
         processes: &mut ChildProcesses,
-        role: &'static str,
+        role: ServerRole,
         is_ready: impl Fn() -> bool,
     ) -> Result<(), StopReason> {
         // Even if the supervisor is killed, the pipe closes, and the server ends.
-        let mut command = self.command(role, &self.log_file(role))?;
+        let mut command = self.command(role.name(), &self.log_file(role.name()))?;
         command
             .arg("--config")
             .arg(self.instance.config_file(role))

@@ -202,6 +202,7 @@ impl Drop for ChildProcesses {
 /// no unrelated process gets our signal.
 fn running_children() -> impl Iterator<Item = Pid> {
     entries(Path::new("/proc"))
+        .unwrap_or_default()
         .into_iter()
         .filter_map(|path| Pid::from_raw(path.file_name()?.to_str()?.parse().ok()?))
         .filter(|id| matches!(waitpid(Some(*id), WaitOptions::NOHANG), Ok(None)))

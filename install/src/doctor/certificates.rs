@@ -4,6 +4,7 @@ use std::net::ToSocketAddrs;
 
 use base::Result;
 use base::error::error_chain;
+use cli_support::ServerRole;
 use login::settings::Origin;
 use server_support::certificates::{CA_FILE, ChainTrust, ConfiguredCertificate};
 
@@ -28,7 +29,7 @@ impl InstanceChecker<'_> {
     }
 
     /// Checks the certificate of the proxy, the portal or the console.
-    pub(super) fn check_public_certificate(&mut self, role: &str) {
+    pub(super) fn check_public_certificate(&mut self, role: ServerRole) {
         let Some(listener) = TlsListenerConfig::find(&self.directory, role) else {
             return;
         };
@@ -55,7 +56,7 @@ impl InstanceChecker<'_> {
         });
 
         let name = match role {
-            "console" => "the console's `tls_cert`",
+            ServerRole::Console => "the console's `tls_cert`",
             _ => "`tls_cert`",
         };
         let Some(configured) = configured else {

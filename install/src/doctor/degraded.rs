@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use base::degraded::{DegradedLevel, DegradedReport};
+use cli_support::ServerRole;
 use operator_protocol::operator::{AuthorityCondition, StatusReport};
 use quorum::ManifestChain;
 use server_support::monitoring::DEGRADED_PATH;
@@ -15,7 +16,7 @@ impl InstanceChecker<'_> {
     /// Asks a server that has no operator socket, at its `monitor_listen`. Other checks report a server that is down.
     pub(super) fn check_degraded(
         &mut self,
-        role: &str,
+        role: ServerRole,
         monitor: Option<SocketAddr>,
         callers: Option<&[IpRange]>,
     ) {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use audit::LoggedToken;
 use ceremony::cli::MISSING_GROUP_REMEDY;
+use cli_support::ServerRole;
 use hsm::{HsmChildProcess, HsmClient, HsmError, HsmTokenInfo};
 use operator_protocol::operator::{HsmCheckpointStatus, HsmHealth, StatusReport};
 
@@ -20,7 +21,7 @@ impl InstanceChecker<'_> {
             return false;
         };
         HsmServiceConfig::active(&instance)
-            .is_some_and(|active| active.file != instance.config_file("hsm"))
+            .is_some_and(|active| active.file != instance.config_file(ServerRole::Hsm))
     }
 
     /// Logs in to the token of this directory's `hsm.toml`.
@@ -51,7 +52,7 @@ impl InstanceChecker<'_> {
             );
             let error = base::Error::from(error);
             let remedy = match error.remedy() {
-                _ if is_the_pin || self.user("hsm").is_none() => return error,
+                _ if is_the_pin || self.user(ServerRole::Hsm).is_none() => return error,
                 Some(remedy) => format!("{remedy}; {MISSING_GROUP_REMEDY}"),
                 None => MISSING_GROUP_REMEDY.to_owned(),
             };

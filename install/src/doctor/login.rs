@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, absolute};
 
-use cli_support::InstanceKind;
+use cli_support::{InstanceKind, ServerRole};
 use login::email::format_time;
 use login::settings::RegisteredApp;
 use login::{DAY, PostgresDurability};
@@ -22,14 +22,16 @@ use crate::setup::key_set;
 
 impl InstanceChecker<'_> {
     pub(super) fn check_login_service(&mut self) {
-        let verifier = self.read_config("verifier", LoadedVerifierConfig::read);
-        if let Some(portal) = self.read_config("portal", |path| Ok(portal::Config::read(path)?)) {
+        let verifier = self.read_config(ServerRole::Verifier, LoadedVerifierConfig::read);
+        if let Some(portal) =
+            self.read_config(ServerRole::Portal, |path| Ok(portal::Config::read(path)?))
+        {
             self.check_portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
         }
         if let Some(loaded) = &verifier {
             self.check_verifier(loaded);
         }
-        if let Some(console) = self.read_config("console", login_console::Config::read) {
+        if let Some(console) = self.read_config(ServerRole::Console, login_console::Config::read) {
             self.check_console(&console, verifier.as_ref().map(|loaded| &loaded.config));
         }
         self.check_saslauthd();
@@ -42,17 +44,17 @@ impl InstanceChecker<'_> {
     ) {
         const OWN_USER_REMEDY: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
 
-        self.check_public_certificate("console");
+        self.check_public_certificate(ServerRole::Console);
         self.check_degraded(
-            "console",
+            ServerRole::Console,
             config.monitor_listen,
             config.monitor_callers.as_deref(),
         );
         if let Some(path) = &config.ca_file {
-            self.check_readable("console", path);
+            self.check_readable(ServerRole::Console, path);
         }
 
-        if let Some(portal) = TlsListenerConfig::find(&self.directory, "portal")
+        if let Some(portal) = TlsListenerConfig::find(&self.directory, ServerRole::Portal)
             .and_then(|it| it.configured_certificate().ok())
             && !is_trusted(&portal.chain, config.ca_file.as_deref()).unwrap_or(false)
         {
@@ -68,13 +70,13 @@ impl InstanceChecker<'_> {
             );
         }
 
-        let (Some(verifier), user) = (verifier, self.user("console")) else {
+        let (Some(verifier), user) = (verifier, self.user(ServerRole::Console)) else {
             return;
         };
         if verifier.operator_socket.exists()
-            && let Some(why) = probe_error("console", config.listen, None)
+            && let Some(why) = probe_error(ServerRole::Console, config.listen, None)
         {
-            if self.is_disabled("console") {
+            if self.is_disabled(ServerRole::Console) {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
                 self.record(
                     FindingLevel::Next,
@@ -83,7 +85,7 @@ impl InstanceChecker<'_> {
                     start,
                 );
             } else {
-                self.record_no_answer(self.level_when_down(true), "console", why);
+                self.record_no_answer(self.level_when_down(true), ServerRole::Console, why);
             }
         }
 
@@ -103,7 +105,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        let shares_the_user = user.is_some() && user == self.user("verifier");
+        let shares_the_user = user.is_some() && user == self.user(ServerRole::Verifier);
         if shares_the_user {
             let what = "the console runs as the verifier's user, so an attacker who compromises it controls every account";
             self.record(
@@ -166,19 +168,19 @@ impl InstanceChecker<'_> {
     }
 
     fn check_portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
-        self.check_public_certificate("portal");
+        self.check_public_certificate(ServerRole::Portal);
         self.check_degraded(
-            "portal",
+            ServerRole::Portal,
             config.monitor_listen,
             config.monitor_callers.as_deref(),
         );
-        self.check_socket_unit("portal", "listen", config.listen);
+        self.check_socket_unit(ServerRole::Portal, "listen", config.listen);
         if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
-            && let Some(why) = probe_error("portal", config.listen, None)
+            && let Some(why) = probe_error(ServerRole::Portal, config.listen, None)
         {
             // Not even a guided command may go on, since it would invite people to a dead page.
             let level = verifier.map_or(self.outage_level, |_| FindingLevel::Fail);
-            self.record_no_answer(level, "portal", why);
+            self.record_no_answer(level, ServerRole::Portal, why);
         }
 
         let Some(verifier) = verifier else { return };
@@ -191,7 +193,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        if let Some(user) = self.user("portal")
+        if let Some(user) = self.user(ServerRole::Portal)
             && verifier.portal_users.iter().all(|one| one.uid != user.uid)
         {
             self.record(
@@ -217,7 +219,7 @@ impl InstanceChecker<'_> {
         let config = &loaded.config;
         config
             .files()
-            .for_each(|path| self.check_readable("verifier", path));
+            .for_each(|path| self.check_readable(ServerRole::Verifier, path));
 
         // A verifier that runs has accepted its files. One that does not may have refused them.
         let level = if config.operator_socket.exists() {
@@ -229,7 +231,7 @@ impl InstanceChecker<'_> {
             .secret_files()
             .for_each(|path| self.check_secret_file(path, level));
         self.check_data_directory(
-            "verifier",
+            ServerRole::Verifier,
             &config.state_dir,
             100,
             0o077,
@@ -287,7 +289,7 @@ impl InstanceChecker<'_> {
         }
 
         if status.is_none() {
-            let start = match self.user("verifier") {
+            let start = match self.user(ServerRole::Verifier) {
                 Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
                 None => self.manual_start_hint("verifier and portal"),
             };
@@ -365,7 +367,7 @@ impl InstanceChecker<'_> {
             self.check_backup_folder(&instance, InstanceKind::Login);
         }
         if self.check_monitor_callers(
-            "verifier",
+            ServerRole::Verifier,
             config.monitor_listen,
             config.monitor_callers.as_deref(),
         ) {

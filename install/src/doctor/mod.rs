@@ -12,6 +12,7 @@ mod paths;
 mod recoverability;
 mod remedies;
 
+use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +28,7 @@ use base::{ExitKind, Result};
 use cli_support::instance_files::can_read;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
-use cli_support::{Instance, InstanceArgs, InstanceKind};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use operator_protocol::operator::{NotIssuingReason, StatusReport};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
@@ -121,7 +122,7 @@ pub(crate) fn report(instances: impl IntoIterator<Item = Vec<DoctorFinding>>) ->
 }
 
 fn select_instances(args: &InstanceArgs) -> Result<Vec<Instance>> {
-    let all = Instance::all(&args.root);
+    let all = Instance::all(&args.root)?;
     if args.name.is_none() && !all.is_empty() {
         return Ok(all);
     }
@@ -250,11 +251,13 @@ impl InstanceChecker<'_> {
     }
 
     fn run(&mut self) {
-        let hsm = self.read_config("hsm", |path| {
+        let hsm = self.read_config(ServerRole::Hsm, |path| {
             hsm::Config::read(path).map_err(base::Error::from)
         });
-        let authority = self.read_config("authority", |path| Ok(load::<authority::Config>(path)?));
-        let proxy = self.read_config("proxy", proxy::Config::read);
+        let authority = self.read_config(ServerRole::Authority, |path| {
+            Ok(load::<authority::Config>(path)?)
+        });
+        let proxy = self.read_config(ServerRole::Proxy, proxy::Config::read);
         self.check_login_service();
 
         if self.findings.is_empty() {
@@ -288,7 +291,7 @@ impl InstanceChecker<'_> {
         }
 
         if let Some(proxy) = &proxy {
-            self.check_public_certificate("proxy");
+            self.check_public_certificate(ServerRole::Proxy);
             self.check_link_certificates(proxy::link_certificates(proxy));
 
             let link = [
@@ -303,16 +306,16 @@ impl InstanceChecker<'_> {
                 .iter()
                 .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
             for path in link {
-                self.check_readable("proxy", path);
+                self.check_readable(ServerRole::Proxy, path);
             }
 
             self.check_limit(
-                "proxy",
+                ServerRole::Proxy,
                 "LimitNOFILE",
                 Resource::Nofile,
                 proxy.needed_files(),
             );
-            self.check_socket_unit("proxy", "listen", proxy.listen);
+            self.check_socket_unit(ServerRole::Proxy, "listen", proxy.listen);
         }
 
         if let Some(authority) = &authority {
@@ -322,7 +325,7 @@ impl InstanceChecker<'_> {
         if let Some(proxy) = &proxy {
             self.check_proxy_answers(proxy, authority.as_ref());
             self.check_degraded(
-                "proxy",
+                ServerRole::Proxy,
                 proxy.monitor_listen,
                 proxy.monitor_callers.as_deref(),
             );
@@ -330,9 +333,13 @@ impl InstanceChecker<'_> {
     }
 
     /// Reads and checks a role's configuration, if it exists. A host need not have all three roles.
-    fn read_config<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
+    fn read_config<T>(
+        &mut self,
+        role: ServerRole,
+        read: impl FnOnce(&Path) -> Result<T>,
+    ) -> Option<T> {
         let path =
-            Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
+            Some(self.directory.join(role.config_file_name())).filter(|path| path.exists())?;
         let config = self.ok_or_record(DoctorTopic::Configuration, read(&path));
         if config.is_some() {
             self.record_ok(DoctorTopic::Configuration, path.display());
@@ -385,12 +392,12 @@ impl InstanceChecker<'_> {
 
         for (role, allowed, key) in [
             (
-                "authority",
+                ServerRole::Authority,
                 hsm.map(|hsm| &hsm.allow_users),
                 "`allow_users` in hsm.toml",
             ),
             (
-                "proxy",
+                ServerRole::Proxy,
                 local.map(|_| &authority.proxy_users),
                 "`proxy_users` in authority.toml",
             ),
@@ -447,24 +454,39 @@ impl InstanceChecker<'_> {
         .into_iter()
         .flatten()
         {
-            self.check_readable("authority", path);
+            self.check_readable(ServerRole::Authority, path);
         }
 
         self.check_limit(
-            "authority",
+            ServerRole::Authority,
             "LimitNOFILE",
             Resource::Nofile,
             authority::NEEDED_FILES,
         );
-        self.check_limit("authority", "LimitMEMLOCK", Resource::Memlock, 4 << 20);
+        self.check_limit(
+            ServerRole::Authority,
+            "LimitMEMLOCK",
+            Resource::Memlock,
+            4 << 20,
+        );
         if let Some(address) = config.monitor_listen {
-            self.check_socket_unit("authority", "monitor_listen", address.get());
+            self.check_socket_unit(ServerRole::Authority, "monitor_listen", address.get());
         }
 
-        let state =
-            self.check_data_directory("authority", &config.state_dir, 1_024, 0o077, ARCHIVE_REMEDY);
-        let anchor =
-            self.check_data_directory("authority", &config.anchor_dir, 1, 0o002, FREE_SPACE_REMEDY);
+        let state = self.check_data_directory(
+            ServerRole::Authority,
+            &config.state_dir,
+            1_024,
+            0o077,
+            ARCHIVE_REMEDY,
+        );
+        let anchor = self.check_data_directory(
+            ServerRole::Authority,
+            &config.anchor_dir,
+            1,
+            0o002,
+            FREE_SPACE_REMEDY,
+        );
         if state.is_some() && state == anchor {
             self.record(
                 FindingLevel::Warn,
@@ -528,7 +550,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        let start = match self.user("authority") {
+        let start = match self.user(ServerRole::Authority) {
             Some(_) => format!("systemctl enable --now dta@{name}.target"),
             None => self.manual_start_hint("hsm, authority and proxy"),
         };
@@ -622,7 +644,7 @@ impl InstanceChecker<'_> {
     /// Checks the owner, mode and free space. Returns the device id.
     fn check_data_directory(
         &mut self,
-        role: &str,
+        role: ServerRole,
         path: &Path,
         wanted_mib: u64,
         forbidden_mode: u32,
@@ -706,7 +728,7 @@ impl InstanceChecker<'_> {
         Some(metadata.dev())
     }
 
-    fn check_readable(&mut self, role: &str, path: &Path) {
+    fn check_readable(&mut self, role: ServerRole, path: &Path) {
         let Some(base::UnixUser { name, .. }) = self
             .user(role)
             .filter(|_| rustix::process::geteuid().is_root() && path.exists())
@@ -743,7 +765,7 @@ impl InstanceChecker<'_> {
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.
-    fn check_limit(&mut self, role: &str, key: &str, resource: Resource, needed: u64) {
+    fn check_limit(&mut self, role: ServerRole, key: &str, resource: Resource, needed: u64) {
         let set = self
             .unit_values(role, "service", key)
             .pop()
@@ -763,7 +785,7 @@ impl InstanceChecker<'_> {
         }
     }
 
-    fn check_socket_unit(&mut self, role: &str, key: &str, address: SocketAddr) {
+    fn check_socket_unit(&mut self, role: ServerRole, key: &str, address: SocketAddr) {
         let unit = self.unit(role, "socket");
         let streams = self.unit_values(role, "socket", "ListenStream");
         let fits = |stream: &String| {
@@ -787,7 +809,7 @@ impl InstanceChecker<'_> {
                 what,
                 format!("change `{key}`, or change ListenStream with `systemctl edit {unit}`"),
             );
-        } else if role == "proxy" {
+        } else if role == ServerRole::Proxy {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::SocketUnit,
@@ -797,14 +819,15 @@ impl InstanceChecker<'_> {
         }
     }
 
-    fn unit(&self, role: &str, kind: &str) -> String {
+    /// The unit of a role, or a pattern for several.
+    fn unit(&self, role: impl Display, kind: &str) -> String {
         match self.installed.is_some_and(|instance| !instance.is_named()) {
             true => format!("dta-{role}.{kind}"),
             false => format!("dta-{role}@{}.{kind}", self.name),
         }
     }
 
-    fn unit_values(&self, role: &str, kind: &str, key: &str) -> Vec<String> {
+    fn unit_values(&self, role: ServerRole, kind: &str, key: &str) -> Vec<String> {
         match self.installed {
             None => Vec::new(),
             Some(instance) => systemd_units::values(&instance.root, &self.unit(role, kind), key),
@@ -812,7 +835,7 @@ impl InstanceChecker<'_> {
     }
 
     /// The user that systemd runs a role as.
-    fn user(&self, role: &str) -> Option<base::UnixUser> {
+    fn user(&self, role: ServerRole) -> Option<base::UnixUser> {
         self.unit_values(role, "service", "User")
             .pop()?
             .try_into()

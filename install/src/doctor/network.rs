@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 
+use cli_support::ServerRole;
 use client::outbound::{PASSWORD_FILE, SETTINGS_FILE};
 use login_server::verifier;
 
@@ -20,7 +21,7 @@ impl InstanceChecker<'_> {
             return;
         };
 
-        let streams = self.unit_values(role, "socket", "ListenStream");
+        let streams = self.unit_values(*role, "socket", "ListenStream");
         let is_ipv4 = |stream: &String| matches!(stream.parse(), Ok(SocketAddr::V4(_)));
         if listen.ip() != Ipv4Addr::UNSPECIFIED || !streams.iter().all(is_ipv4) {
             return;
@@ -56,9 +57,9 @@ impl InstanceChecker<'_> {
 
         self.check_secret_file(&self.directory.join(PASSWORD_FILE), FindingLevel::Warn);
         for (role, file) in [
-            ("verifier", SETTINGS_FILE),
-            ("verifier", PASSWORD_FILE),
-            ("console", SETTINGS_FILE),
+            (ServerRole::Verifier, SETTINGS_FILE),
+            (ServerRole::Verifier, PASSWORD_FILE),
+            (ServerRole::Console, SETTINGS_FILE),
         ] {
             if self
                 .installed

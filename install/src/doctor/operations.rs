@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use audit::VerifierKey;
 use base::error::error_chain;
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 use operator_protocol::log_names::verifier_for_all_nodes;
 use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
@@ -123,7 +123,7 @@ impl InstanceChecker<'_> {
     /// Returns whether a server's `monitor_callers` admits the doctor, and warns if it does not.
     pub(super) fn check_monitor_callers(
         &mut self,
-        role: &str,
+        role: ServerRole,
         address: Option<SocketAddr>,
         callers: Option<&[IpRange]>,
     ) -> bool {
@@ -358,7 +358,7 @@ impl BackupFolderStatus {
 
 /// The size in bytes of the newest backup of a D-TA in `folder`. A login service's backup has no size limit.
 fn dta_backup_len(folder: &Path) -> Option<u64> {
-    let newest_first = BackupSet::list(folder).into_iter().rev();
+    let newest_first = BackupSet::list(folder).ok()?.into_iter().rev();
     newest_first
         .filter(|set| set.kind == InstanceKind::Dta)
         .find_map(|set| Some(set.state_file().metadata().ok()?.len()))
@@ -396,9 +396,7 @@ fn is_intact(folder: &Path) -> bool {
         .read(folder)
         .is_none_or(|stamped| hashes() == Some(stamped.sha256));
     is_unchanged
-        && BackupSet::list(folder)
-            .last()
-            .is_some_and(BackupSet::is_complete)
+        && BackupSet::list(folder).is_ok_and(|sets| sets.last().is_some_and(BackupSet::is_complete))
 }
 
 fn read_vkey(file: &Path) -> Option<VerifierKey> {

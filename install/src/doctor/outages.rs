@@ -11,6 +11,7 @@ use audit::failure_latch::BLOCKED;
 use audit::files::anchor_path;
 use audit::journal_reader::{JournalItem, JournalReader};
 use audit::shards::LogShard;
+use cli_support::ServerRole;
 use cli_support::instance_files::entries;
 use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::operator::NotIssuingReason;
@@ -42,7 +43,7 @@ impl InstanceChecker<'_> {
     }
 
     /// Whether systemd runs this instance, and is not meant to start `role`.
-    pub(super) fn is_disabled(&self, role: &str) -> bool {
+    pub(super) fn is_disabled(&self, role: ServerRole) -> bool {
         let mut command = Command::new("systemctl");
         command.args(["is-enabled", &self.unit(role, "service")]);
         self.installed
@@ -63,8 +64,12 @@ impl InstanceChecker<'_> {
             _ => self.outage_level,
         };
 
-        if let Some(why) = probe_error("proxy", proxy.listen, Some(proxy.public_authority.port())) {
-            self.record_no_answer(level, "proxy", why);
+        if let Some(why) = probe_error(
+            ServerRole::Proxy,
+            proxy.listen,
+            Some(proxy.public_authority.port()),
+        ) {
+            self.record_no_answer(level, ServerRole::Proxy, why);
         } else if authority.is_none()
             && let Some(monitor) = proxy.monitor_listen
         {
@@ -83,7 +88,12 @@ impl InstanceChecker<'_> {
         }
     }
 
-    pub(super) fn record_no_answer(&mut self, level: FindingLevel, role: &str, why: base::Error) {
+    pub(super) fn record_no_answer(
+        &mut self,
+        level: FindingLevel,
+        role: ServerRole,
+        why: base::Error,
+    ) {
         let remedy = if self
             .installed
             .is_some_and(|instance| instance.has_systemd())
@@ -112,7 +122,14 @@ impl InstanceChecker<'_> {
         }
 
         let is_named = self.installed.is_some_and(|instance| instance.is_named());
-        let pattern = self.unit(if is_named { "*" } else { "proxy" }, "*");
+        let pattern = self.unit(
+            if is_named {
+                "*"
+            } else {
+                ServerRole::Proxy.name()
+            },
+            "*",
+        );
         let output = Command::new("systemctl")
             .args([
                 "show",
@@ -151,8 +168,11 @@ impl InstanceChecker<'_> {
             return false;
         };
 
-        let log = match self.user("authority") {
-            Some(_) => format!("`journalctl -u {}`", self.unit("authority", "service")),
+        let log = match self.user(ServerRole::Authority) {
+            Some(_) => format!(
+                "`journalctl -u {}`",
+                self.unit(ServerRole::Authority, "service")
+            ),
             None => "the authority's log".to_owned(),
         };
         self.record(
@@ -167,7 +187,7 @@ impl InstanceChecker<'_> {
 
 /// Why this listener does not answer. `None` if it answers, or if the doctor has no way to it.
 pub(super) fn probe_error(
-    role: &str,
+    role: ServerRole,
     listen: SocketAddr,
     public_port: Option<u16>,
 ) -> Option<base::Error> {
@@ -223,7 +243,8 @@ fn parse_unit_failure(properties: &str) -> Option<(&str, &'static str)> {
 fn start_blocker(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
     if !state.join("state.db").try_exists().ok()? {
         let why = format!("it has run before, but {} has no state.db", state.display());
-        return (!entries(anchor).is_empty())
+        // The check of the data directories reports an anchor that cannot be read.
+        return (!entries(anchor).ok()?.is_empty())
             .then_some((why, "mount that disk, or run `dta restore FOLDER`"));
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, absolute};
 
+use cli_support::ServerRole;
 use toml::{Table, Value};
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker};
@@ -14,7 +15,7 @@ enum RelativePathBase {
 }
 
 impl InstanceChecker<'_> {
-    pub(super) fn check_relative_paths(&mut self, role: &str, file: &Path) {
+    pub(super) fn check_relative_paths(&mut self, role: ServerRole, file: &Path) {
         let table = base::text::read(file)
             .ok()
             .and_then(|text| base::text::parse_or_tidy(&text, str::parse::<Table>).ok());
@@ -60,7 +61,7 @@ impl InstanceChecker<'_> {
 }
 
 /// `None` unless the value is a relative path.
-fn relative_path_base(role: &str, key: &str, value: &str) -> Option<RelativePathBase> {
+fn relative_path_base(role: ServerRole, key: &str, value: &str) -> Option<RelativePathBase> {
     let is_path = [
         "socket", "sockets", "_dir", "_file", "_cert", "_key", "_keys", "_ca", "customer", "_share",
     ]
@@ -75,7 +76,9 @@ fn relative_path_base(role: &str, key: &str, value: &str) -> Option<RelativePath
         (_, "mail_command" | "sms_command") => value
             .contains('/')
             .then_some(RelativePathBase::WorkingDirectory),
-        ("authority" | "proxy", _) => is_path.then_some(RelativePathBase::WorkingDirectory),
+        (ServerRole::Authority | ServerRole::Proxy, _) => {
+            is_path.then_some(RelativePathBase::WorkingDirectory)
+        }
         _ => is_path.then_some(RelativePathBase::ConfigFile),
     }
 }

@@ -6,12 +6,12 @@ use base::Result;
 use base::error::conflict;
 use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
-use cli_support::Instance;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::fingerprint::print_hash;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, ServerRole};
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::operator::{CustomerListReply, CustomerReport, OperatorOp};
 use quorum::FormatVersion1;
@@ -65,9 +65,15 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
     let request = steps::read_armoured(&args.request, CustomerRegistrationRequest::from_armour)?;
     let instance = args.socket.instance()?;
 
+    // The answer warns the customer of a trial, so an unreadable hsm.toml must not pass for a real HSM's.
+    let is_trial = match &instance {
+        Some(instance) => instance.active_hsm_instance()?.is_trial(),
+        None => false,
+    };
+
     let proxy = instance
         .as_ref()
-        .and_then(|instance| TlsListenerConfig::find(&instance.config_dir(), "proxy"));
+        .and_then(|instance| TlsListenerConfig::find(&instance.config_dir(), ServerRole::Proxy));
     let chain = proxy
         .and_then(|proxy| proxy.configured_certificate().ok())
         .map(|it| it.chain);
@@ -110,7 +116,7 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         request: request.hash(),
         pins: report.customer_toml,
         ca: pem,
-        trial: instance.is_some_and(|instance| instance.active_hsm_instance().is_trial()),
+        trial: is_trial,
     };
 
     if is_json() {

@@ -10,7 +10,7 @@ use base::error::{conflict, failed, usage};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, settings};
+use cli_support::{Instance, InstanceKind, ServerRole, settings};
 use client::config::DtaPins;
 use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
 use login_server::verifier::operator::LoginOperatorRequest;
@@ -236,7 +236,7 @@ pub(super) struct MembershipChange<'a> {
 
 impl<'a> MembershipChange<'a> {
     pub(super) fn new(instance: &'a Instance, no_wait: bool) -> Result<Self> {
-        let config = Config::read(&instance.config_file("verifier"))?;
+        let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
         call_verifier::<VerifierStatus>(&config, &LoginOperatorRequest::Status)?;
         Ok(Self {
             instance,
@@ -469,7 +469,7 @@ mod tests {
     fn membership_change(instance: &Instance) -> MembershipChange<'_> {
         MembershipChange {
             instance,
-            config: Config::read(&instance.config_file("verifier")).unwrap(),
+            config: Config::read(&instance.config_file(ServerRole::Verifier)).unwrap(),
             no_wait: true,
         }
     }

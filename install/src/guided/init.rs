@@ -14,7 +14,9 @@ use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{INIT_MARKER, Instance, InstanceKind, RootDirArgs, parse_instance_name};
+use cli_support::{
+    INIT_MARKER, Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name,
+};
 use rustix::io::FdFlags;
 use server_support::backup_stamps::BackupStampFile;
 
@@ -130,18 +132,15 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
 
     print_heading(4, 5, "the services");
     let target = InstanceKind::Dta.systemd_target(&instance.name);
-    steps::start_services(
-        &instance,
-        &[&target],
-        &["hsm", "authority", "proxy"],
-        || init.socket.status().is_ok(),
-    )?;
+    steps::start_services(&instance, &[&target], &InstanceKind::Dta.roles(), || {
+        init.socket.status().is_ok()
+    })?;
 
     print_heading(5, 5, "the unlock");
     let unlock = GuidedUnlock {
         socket: &init.socket,
         keys: &init.keys,
-        shares: entries(&init.out),
+        shares: entries(&init.out)?,
         new_log: None,
     };
     unlock.run()?;
@@ -159,17 +158,16 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
 /// Refuses to initialise a D-TA that has an anchor. Only an authority that has run writes one, so its state is lost, or
 /// its disk is not mounted.
 fn ensure_never_started(instance: &Instance) -> Result {
-    let Ok(config) =
-        server_support::config::load::<authority::Config>(&instance.config_file("authority"))
-    else {
+    let Some(anchor_dir) = instance.resolved_path(ServerRole::Authority, "anchor_dir")? else {
         return Ok(());
     };
-    if entries(&config.anchor_dir).is_empty() {
+    if entries(&anchor_dir)?.is_empty() {
         return Ok(());
     }
 
     let name = &instance.name;
-    let state = config.state_dir.display();
+    let state_dir = instance.path_setting(ServerRole::Authority, "state_dir")?;
+    let state = state_dir.display();
     Err(conflict(format!(
         "the D-TA {name} has run before, but {state} has no state.db"
     ))
@@ -217,7 +215,7 @@ impl<'a> GuidedInit<'a> {
     fn set_up(&self) -> Result {
         // Setup writes these last.
         let has_token = !self.instance.etc("softhsm2.conf").exists()
-            || !entries(&self.instance.softhsm_dir()).is_empty();
+            || !entries(&self.instance.softhsm_dir())?.is_empty();
         let has_chain = load_proxy_config(self.instance)
             .is_some_and(|proxy| proxy.tls_cert.exists() && proxy.tls_key.exists());
 
@@ -260,7 +258,7 @@ impl<'a> GuidedInit<'a> {
         }
 
         dta.apply(self.instance, is_initialised)?;
-        listener.apply(self.instance, "proxy", is_initialised)
+        listener.apply(self.instance, ServerRole::Proxy, is_initialised)
     }
 
     fn ensure_flags_take_effect(&self) -> Result {
@@ -319,7 +317,7 @@ impl<'a> GuidedInit<'a> {
     /// Refuses the files of a ceremony that no earlier run of this command has begun.
     fn ensure_no_foreign_records(&self) -> Result {
         let has_begun = self.instance.etc(INIT_MARKER).exists();
-        let Some(file) = self.leftovers().into_iter().find(|_| !has_begun) else {
+        let Some(file) = self.leftovers()?.into_iter().find(|_| !has_begun) else {
             return Ok(());
         };
 
@@ -359,7 +357,7 @@ impl<'a> GuidedInit<'a> {
                 "--state-dir",
                 [self.instance.default_state_dir(InstanceKind::Dta)],
             )
-            .with("--hsm-config", [self.instance.config_file("hsm")])
+            .with("--hsm-config", [self.instance.config_file(ServerRole::Hsm)])
             .with("--out", [&self.out])
             .with("--approval", approvals)
             .with("--holder-key", self.keys.iter().map(|(key, _)| key))
@@ -369,7 +367,7 @@ impl<'a> GuidedInit<'a> {
     }
 
     /// The existing files that an earlier ceremony may have written.
-    fn leftovers(&self) -> Vec<PathBuf> {
+    fn leftovers(&self) -> Result<Vec<PathBuf>> {
         let is_ours = |file: &PathBuf| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             ["manifest.json", "authority.vkey", "transcript.json"].contains(&&*name)
@@ -377,14 +375,14 @@ impl<'a> GuidedInit<'a> {
                     && (name.ends_with(".share") || name.contains(".paper"))
         };
 
-        let mut left = entries(&self.instance.default_state_dir(InstanceKind::Dta));
-        left.extend(entries(&self.out).into_iter().filter(is_ours));
-        left
+        let mut left = entries(&self.instance.default_state_dir(InstanceKind::Dta))?;
+        left.extend(entries(&self.out)?.into_iter().filter(is_ours));
+        Ok(left)
     }
 
     /// A ceremony that fails removes what it has made, but one that is killed cannot.
     fn move_leftovers_aside(&self) -> Result {
-        let Some(aside) = steps::move_aside(self.instance, self.leftovers())? else {
+        let Some(aside) = steps::move_aside(self.instance, self.leftovers()?)? else {
             return Ok(());
         };
 
@@ -474,7 +472,7 @@ impl<'a> GuidedInit<'a> {
 }
 
 fn load_proxy_config(instance: &Instance) -> Option<proxy::Config> {
-    server_support::config::load(&instance.config_file("proxy")).ok()
+    server_support::config::load(&instance.config_file(ServerRole::Proxy)).ok()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use base::error::failed;
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use base::{Hash, Result};
-use cli_support::Instance;
+use cli_support::{Instance, ServerRole};
 use login::Seconds;
 use login::dta_logs::DtaLogFindings;
 use login::email::format_time;
@@ -178,7 +178,7 @@ impl KeyChangeRecord {
 
     /// Whether the instance's files name the new keys.
     pub(super) fn is_in_force(&self, instance: &Instance) -> bool {
-        let config = Config::read(&instance.config_file("verifier")).ok();
+        let config = Config::read(&instance.config_file(ServerRole::Verifier)).ok();
         let pinned = config.and_then(|config| client::Config::load(&config.customer).ok());
         pinned
             .and_then(|it| it.key)

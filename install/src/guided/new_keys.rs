@@ -14,7 +14,7 @@ use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::create_error;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, settings};
+use cli_support::{Instance, InstanceKind, ServerRole, settings};
 use client::{Client, DtaSelection, PermitDate, failure};
 use login::dta_logs::DtaLogFindings;
 use login::id_tokens::IdTokenKey;
@@ -105,7 +105,7 @@ pub(super) fn change(
     };
     key_set::finalise(instance)?;
 
-    let config = Config::read(&instance.config_file("verifier"))?;
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
     let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
     if args.stolen && !was_stolen {
         return Err(conflict(
@@ -218,7 +218,7 @@ fn switch_keys(
     key_change: &mut KeyChangeRecord,
     args: &LoginChangeArgs,
 ) -> Result<ConfirmedKeyChange> {
-    let config = Config::read(&instance.config_file("verifier"))?;
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
     let status: VerifierStatus = call_verifier(&config, &LoginOperatorRequest::Status)?;
     let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
     let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
@@ -306,7 +306,7 @@ fn switch_keys(
     keys.install(instance)?;
     terminal_io::print_line(&format!(
         "{} now lists the new keys.",
-        instance.config_file("verifier").display()
+        instance.config_file(ServerRole::Verifier).display()
     ));
     Ok(agreed)
 }
@@ -947,7 +947,7 @@ fn blocked_users(config: &Config) -> Result<Vec<String>> {
 
 /// `dta login change --from`: gives a further machine the keys that the first one has made. Its verifier may be stopped.
 pub(super) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> Result {
-    let own = Config::read(&instance.config_file("verifier"))?;
+    let own = Config::read(&instance.config_file(ServerRole::Verifier))?;
     let theirs = Config::read(&first.join("verifier.toml"))?;
     let previous = check_newer_keys(&own, &theirs).map_err(|what| {
         refused(format!("{} {what}", first.display())).remedy_is(

@@ -11,10 +11,10 @@ use ceremony::cli::current_set_plan;
 use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
-use cli_support::Instance;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use cli_support::{Instance, ServerRole};
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
 use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
@@ -267,7 +267,7 @@ impl CeremonyPlanner<'_> {
 
         let plan = plan
             .with("--approver-pub", approvers)
-            .with("--hsm-config", [self.instance.config_file("hsm")]);
+            .with("--hsm-config", [self.instance.config_file(ServerRole::Hsm)]);
         let mut text = String::from_utf8(plan.output()?).map_err(failed)?;
         if let Some(approval) = &kept {
             write_approval(&mut text, approval);

@@ -8,7 +8,7 @@ use base::files::{self, FileVisibility};
 use cli_support::fingerprint::print_hash;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, VERIFIER_USER};
+use cli_support::{Instance, ServerRole, VERIFIER_USER};
 use login::settings::Origin;
 use login_server::verifier::Config;
 use operator_protocol::armour::ArmourKind;
@@ -71,7 +71,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
     }
 
     let instance = args.which.for_request(args.issuer.as_ref())?;
-    if instance.has_role("authority") {
+    if instance.has_role(ServerRole::Authority) {
         return Err(conflict(format!(
             "a D-TA on this machine is called {}",
             instance.name
@@ -82,7 +82,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
     leftovers::ensure_none(&instance, SetupCommand::LoginRequest)?;
 
     let file = instance.etc(REQUEST_FILE);
-    let is_set_up = instance.has_role("verifier");
+    let is_set_up = instance.has_role(ServerRole::Verifier);
     let earlier = match (file.exists(), is_set_up) {
         (true, _) => Some(steps::read_armoured(
             &file,
@@ -177,7 +177,7 @@ fn request_new_keys(
     };
 
     let number_in_use =
-        KeyChangeRecord::key_number(&Config::read(&instance.config_file("verifier"))?);
+        KeyChangeRecord::key_number(&Config::read(&instance.config_file(ServerRole::Verifier))?);
     // A D-TA may have accepted the last request, so its number is never used again.
     let number = number_in_use
         .max(last.as_ref().map_or(1, |last| last.number))
@@ -275,7 +275,7 @@ fn request_from_config(
     instance: &Instance,
     args: &LoginRequestArgs,
 ) -> Result<CustomerRegistrationRequest> {
-    let issuer = Config::read(&instance.config_file("verifier"))?.issuer;
+    let issuer = Config::read(&instance.config_file(ServerRole::Verifier))?.issuer;
     let pins = load_pins(instance)?;
     let pinned = pins
         .dtas
@@ -297,7 +297,7 @@ fn request_from_config(
 }
 
 fn load_pins(instance: &Instance) -> Result<client::Config> {
-    let config = Config::read(&instance.config_file("verifier"))?;
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
     client::Config::load(&config.customer).map_err(failure::from_config_error)
 }
 

@@ -9,7 +9,7 @@ use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use client::failure;
 use login::settings::Origin;
 use login::users::UserUpdate;
@@ -107,7 +107,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     }
 
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
-    let is_pinned = instance.has_role("verifier");
+    let is_pinned = instance.has_role(ServerRole::Verifier);
     let admin = match is_pinned {
         true => args.admin.clone(),
         false => Some(ask_for_admin(args.admin.clone())?),
@@ -116,7 +116,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         check_pinned_dtas(&instance, &answers)?;
     }
 
-    if is_pinned && instance.has_role("console") {
+    if is_pinned && instance.has_role(ServerRole::Console) {
         apply_flags(&instance, args)?;
         let directory = instance.config_dir();
         terminal_io::print_line(&format!(
@@ -156,9 +156,9 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     print_heading(3, 4, "the services");
     let units = [
         InstanceKind::Login.systemd_target(&instance.name),
-        instance.unit("console"),
+        instance.unit(ServerRole::Console),
     ];
-    let roles = ["verifier", "portal", "console"];
+    let roles = InstanceKind::Login.roles();
     steps::start_services(&instance, &[&units[0], &units[1]], &roles, || {
         steps::is_login_ready(&instance)
     })?;
@@ -171,7 +171,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     }
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
-    let config = Config::read(&instance.config_file("verifier"))?;
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
     form_group(&instance, args)?;
 
     print_heading(4, 4, "the first administrator");
@@ -198,12 +198,13 @@ fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result {
     let is_in_use = BackupStampFile::LastBackup
         .age(&instance.backup_folder(InstanceKind::Login))
         .is_some();
-    args.listener.apply(instance, "portal", is_in_use)?;
+    args.listener
+        .apply(instance, ServerRole::Portal, is_in_use)?;
 
     // Behind a reverse proxy, only the console needs the CA.
-    if instance.setting("portal", "tls_cert").is_empty() {
+    if instance.setting(ServerRole::Portal, "tls_cert")?.is_empty() {
         let copy = instance
-            .setting("console", "ca_file")
+            .setting(ServerRole::Console, "ca_file")?
             .pop()
             .unwrap_or("ca_file".to_owned());
         ensure_same_file_content(
@@ -334,7 +335,7 @@ fn write_customer(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
 
 /// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
 fn check_pinned_dtas(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
-    let path = Config::read(&instance.config_file("verifier"))?.customer;
+    let path = Config::read(&instance.config_file(ServerRole::Verifier))?.customer;
     let pinned = client::Config::load(&path).map_err(failure::from_config_error)?;
 
     for one in answers {
@@ -446,7 +447,7 @@ fn invite_first_admin(
 }
 
 fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome) -> Result {
-    let address = login_console::Config::read(&instance.config_file("console"))?.url;
+    let address = login_console::Config::read(&instance.config_file(ServerRole::Console))?.url;
     let issuer = issuer.as_str();
     let url = address.as_str();
     if is_json() {
@@ -567,7 +568,7 @@ mod tests {
     fn a_repeated_start_keeps_the_recovery_key() {
         let machine = TestMachine::new();
         let login = machine.instance("login");
-        machine.write(login.config_file("verifier"), "");
+        machine.write(login.config_file(ServerRole::Verifier), "");
         ensure_recovery_key(&login, &machine.args("answer --recovery-key ~/first")).unwrap();
 
         machine.assert_refuses("already has a different recovery key", || {

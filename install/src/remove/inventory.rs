@@ -10,8 +10,8 @@ use audit::files::CHECKPOINT;
 use base::Result;
 use base::error::conflict;
 use ceremony::cli::STATE_ENTRIES;
-use cli_support::instance_files::entries;
-use cli_support::{Instance, InstanceKind};
+
+use cli_support::{Instance, InstanceKind, ServerRole};
 use login_server::verifier::database;
 use operator_protocol::log_names::AUDIT_DIR;
 
@@ -53,7 +53,7 @@ pub(super) struct Inventory {
 impl Inventory {
     pub(super) fn take(instance: &Instance) -> Result<Self> {
         let mut found = Self {
-            paths: unit_files(instance),
+            paths: unit_files(instance)?,
             remains: Vec::new(),
         };
 
@@ -145,10 +145,10 @@ impl Inventory {
 
     /// Adds the state in `state_dir`. Returns false if that state may be another instance's.
     fn add_configured_state(&mut self, instance: &Instance, kind: InstanceKind) -> Result<bool> {
-        let Some(configured) = instance.setting(kind.role(), "state_dir").pop() else {
+        let Some(configured) = known_path(instance, kind.role(), "state_dir") else {
             return Ok(true);
         };
-        let directory = real_path(&instance.etc(&configured));
+        let directory = real_path(&configured);
         if self.covers(&directory) {
             return Ok(true);
         }
@@ -228,20 +228,22 @@ fn is_config_file(path: &Path) -> bool {
 }
 
 /// The links that enable the instance's units, its drop-ins and masks, and the stamps of its timers.
-pub(super) fn unit_files(instance: &Instance) -> Vec<PathBuf> {
+pub(super) fn unit_files(instance: &Instance) -> Result<Vec<PathBuf>> {
     let is_own = |unit: &str| is_unit_of(unit, &instance.name);
+    let mut paths = Vec::new();
+    for directory in UNIT_DIRS {
+        paths.extend(try_entries(&instance.root.join(directory))?);
+    }
+
     let mut links = Vec::new();
     let mut others = Vec::new();
-    for path in UNIT_DIRS
-        .iter()
-        .flat_map(|it| entries(&instance.root.join(it)))
-    {
+    for path in paths {
         let name = file_name(&path);
         match name.rsplit_once('.') {
             Some((unit, "d" | "wants" | "requires")) if is_own(unit) => others.push(path),
             Some((_, "wants" | "requires")) => {
                 links.extend(
-                    entries(&path)
+                    try_entries(&path)?
                         .into_iter()
                         .filter(|it| is_own(&file_name(it))),
                 );
@@ -251,22 +253,27 @@ pub(super) fn unit_files(instance: &Instance) -> Vec<PathBuf> {
         }
     }
 
-    let mut stamps = entries(&instance.root.join("var/lib/systemd/timers"));
+    let mut stamps = try_entries(&instance.root.join("var/lib/systemd/timers"))?;
     stamps.retain(|it| file_name(it).strip_prefix("stamp-").is_some_and(is_own));
-    [links, others, stamps].concat()
+    Ok([links, others, stamps].concat())
 }
 
 pub(super) fn tunnel_config(instance: &Instance) -> PathBuf {
-    Instance::at(TUNNELS_DIR, &instance.root).config_file(&instance.name)
+    Instance::at(TUNNELS_DIR, &instance.root).etc(&format!("{}.toml", instance.name))
+}
+
+/// A damaged instance must be removable, so a file that cannot be read names no path. The removal reports such a file.
+fn known_path(instance: &Instance, role: ServerRole, key: &str) -> Option<PathBuf> {
+    instance.resolved_path(role, key).ok()?
 }
 
 /// `anchor_dir`. If the configuration is gone, set-up's drop-in still has it, in quotes.
 fn anchor_dir(instance: &Instance) -> Option<PathBuf> {
-    if let Some(configured) = instance.setting("authority", "anchor_dir").pop() {
-        return Some(instance.etc(&configured));
+    if let Some(configured) = known_path(instance, ServerRole::Authority, "anchor_dir") {
+        return Some(configured);
     }
 
-    let unit = instance.unit("authority");
+    let unit = instance.unit(ServerRole::Authority);
     let writable = systemd_units::values(&instance.root, &unit, "ReadWritePaths");
     let mut paths = writable.iter();
     paths.find_map(|it| Some(it.strip_prefix('"')?.strip_suffix('"')?.into()))
@@ -274,14 +281,12 @@ fn anchor_dir(instance: &Instance) -> Option<PathBuf> {
 
 /// The name of the D-TA's log, `dta/AUTHORITY-ID`. `None` before the initial key ceremony.
 pub(super) fn log_origin(instance: &Instance) -> Option<String> {
-    let state_dir = match instance.setting("authority", "state_dir").pop() {
-        Some(configured) => instance.etc(&configured),
-        None => instance.default_state_dir(InstanceKind::Dta),
-    };
+    let state_dir = known_path(instance, ServerRole::Authority, "state_dir")
+        .unwrap_or_else(|| instance.default_state_dir(InstanceKind::Dta));
 
     // A follower has the key of somebody else's log under the same name.
     let key = instance
-        .has_role("authority")
+        .has_role(ServerRole::Authority)
         .then(|| instance.etc(VKEY_FILE));
     origin_in(&state_dir.join(AUDIT_DIR).join(CHECKPOINT)).or_else(|| origin_in(&key?))
 }

@@ -31,8 +31,7 @@ pub(crate) enum SetupCommand {
 pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result {
     ensure_no_removal_under_way(instance)?;
     // An instance of the other kind may have this name. Its files are in use, so never advise removing them.
-    let roles = ["hsm", "authority", "proxy", "verifier", "portal"];
-    if roles.iter().any(|role| instance.has_role(role)) || instance.etc(RESTORE_MARKER).exists() {
+    if instance.is_configured() || instance.etc(RESTORE_MARKER).exists() {
         return Ok(());
     }
 
@@ -40,30 +39,30 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         SetupCommand::GuidedDta | SetupCommand::PlainDta => InstanceKind::Dta,
         SetupCommand::LoginRequest | SetupCommand::Login => InstanceKind::Login,
     };
-    let mut found = vec![instance.default_state_dir(kind)];
-    found.retain(|directory| !entries(directory).is_empty());
-    found.extend(setup_drop_ins(instance));
+    let mut found = setup_drop_ins(instance)?;
+    found.extend(if_not_empty(instance.default_state_dir(kind))?);
 
     // A restore needs the backups and the anchor that have survived.
     if command != SetupCommand::PlainDta || !found.is_empty() {
-        let anchor = (kind == InstanceKind::Dta).then(|| instance.default_anchor_dir());
-        let survivors = anchor.into_iter().chain([instance.backup_folder(kind)]);
-        found.extend(survivors.filter(|directory| !entries(directory).is_empty()));
+        found.extend(if_not_empty(instance.backup_folder(kind))?);
+        if kind == InstanceKind::Dta {
+            found.extend(if_not_empty(instance.default_anchor_dir())?);
+        }
     }
 
     let is_first_guided_run = command == SetupCommand::GuidedDta
         || command == SetupCommand::LoginRequest && !instance.etc(REQUEST_FILE).exists();
     if is_first_guided_run {
         found.extend(working_files::belonging_to(instance));
-        found.extend(working_files::of_removed(instance));
+        found.extend(working_files::of_removed(instance)?);
     }
     if found.is_empty() {
         return Ok(());
     }
 
     // A token alone proves no earlier instance: the operator may have prepared it for this one.
-    if kind == InstanceKind::Dta && !entries(&instance.softhsm_dir()).is_empty() {
-        found.push(instance.softhsm_dir());
+    if kind == InstanceKind::Dta {
+        found.extend(if_not_empty(instance.softhsm_dir())?);
     }
     found.sort();
     found.dedup();
@@ -92,12 +91,18 @@ pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
 }
 
 /// The drop-ins that set-up has written. The operator's own may have been prepared for the new instance.
-fn setup_drop_ins(instance: &Instance) -> Vec<PathBuf> {
-    let directories = inventory::unit_files(instance);
-    let files = directories.iter().flat_map(|directory| entries(directory));
-    files
-        .filter(|it| file_name(it) == "10-setup.conf")
-        .collect()
+fn setup_drop_ins(instance: &Instance) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for directory in inventory::unit_files(instance)? {
+        files.extend(entries(&directory)?);
+    }
+    files.retain(|file| file_name(file) == "10-setup.conf");
+    Ok(files)
+}
+
+fn if_not_empty(directory: PathBuf) -> Result<Option<PathBuf>> {
+    let is_empty = entries(&directory)?.is_empty();
+    Ok((!is_empty).then_some(directory))
 }
 
 fn remove_command(instance: &Instance) -> String {

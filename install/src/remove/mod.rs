@@ -71,7 +71,7 @@ pub fn remove(args: &RemoveArgs) -> Result {
     let mut record = RemovalRecord::read(&unfinished)?;
     record.add_current_paths(&instance)?;
     if record.moved.is_empty() && !unfinished.exists() {
-        let folder = finished_folders(&instance).pop();
+        let folder = finished_folders(&instance)?.pop();
         let folder = folder.ok_or_else(|| unknown_name_error(&instance))?;
         return print_outcome(&instance, &folder, &RemovalRecord::read(&folder)?);
     }
@@ -132,7 +132,7 @@ impl RemovalRecord {
         let is_first_look = self.moved.is_empty();
         let Inventory { mut paths, remains } = Inventory::take(instance)?;
         paths.extend(working_files::belonging_to(instance));
-        paths.extend(working_files::of_removed(instance));
+        paths.extend(working_files::of_removed(instance)?);
         paths.extend(working_files::step_logs(instance));
 
         for path in paths {
@@ -237,7 +237,7 @@ fn destination(instance: &Instance, folder: &Path, path: &Path) -> PathBuf {
 
 fn print_outcome(instance: &Instance, folder: &Path, record: &RemovalRecord) -> Result {
     let name = &instance.name;
-    let put_back = put_back::commands(instance, folder);
+    let put_back = put_back::commands(instance, folder)?;
     if output::is_json() {
         return output::print_json(&serde_json::json!({
             "name": name,
@@ -266,7 +266,7 @@ fn print_outcome(instance: &Instance, folder: &Path, record: &RemovalRecord) -> 
 }
 
 fn unknown_name_error(instance: &Instance) -> Error {
-    let mut all = Instance::all(&instance.root);
+    let mut all = Instance::all(&instance.root).unwrap_or_default();
     all.retain(Instance::is_named);
     let names = Vec::from_iter(all.iter().map(|other| other.name.as_str())).join(", ");
 
@@ -290,19 +290,16 @@ fn dated_folder(instance: &Instance, unix_time: u64) -> PathBuf {
 }
 
 /// The folders of the removed instances of this name, the newest last.
-fn finished_folders(instance: &Instance) -> Vec<PathBuf> {
+fn finished_folders(instance: &Instance) -> Result<Vec<PathBuf>> {
     let prefix = format!("{}.", instance.name);
-    let mut folders = entries(&instance.root.join(REMOVED_DIR));
+    let mut folders = entries(&instance.root.join(REMOVED_DIR))?;
     folders.retain(|it| file_name(it).starts_with(&prefix) && *it != unfinished_folder(instance));
-    folders
+    Ok(folders)
 }
 
-/// The contents of a directory, on which a guard relies. Anything but a directory has none.
+/// The contents of a directory, on which a guard relies.
 fn try_entries(directory: &Path) -> Result<Vec<PathBuf>> {
-    match low_level::entries(directory) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => Ok(Vec::new()),
-        listed => listed.map_err(|error| cannot_look(directory, error)),
-    }
+    entries(directory).map_err(|error| cannot_look(directory, error))
 }
 
 /// The refusal of a guard that cannot read `path`.

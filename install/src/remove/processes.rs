@@ -101,8 +101,11 @@ fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
 
     // A process in a container may be hidden from this one.
     if users.is_empty() {
-        let inner = locations.iter().flat_map(|path| entries(path));
-        for path in inner.chain(locations.clone()) {
+        let mut candidates = Vec::new();
+        for location in &locations {
+            candidates.extend(try_entries(location)?);
+        }
+        for path in candidates.into_iter().chain(locations) {
             if is_listening(&path)? {
                 users.push(format!("a process listens on {}", path.display()));
             }
@@ -144,11 +147,14 @@ fn config_among(process: &Path, line: &[u8], paths: &[PathBuf]) -> Option<PathBu
 
 /// Only root sees every process's open files. Each of an instance's servers also shows by its command line.
 fn open_file_among(process: &Path, locations: &[PathBuf]) -> Option<PathBuf> {
-    entries(&process.join("fd")).iter().find_map(|descriptor| {
-        let file = fs::read_link(descriptor).ok()?;
-        let is_among = locations.iter().any(|path| file.starts_with(path));
-        (is_among && !is_other_file(descriptor, &file)).then_some(file)
-    })
+    entries(&process.join("fd"))
+        .ok()?
+        .iter()
+        .find_map(|descriptor| {
+            let file = fs::read_link(descriptor).ok()?;
+            let is_among = locations.iter().any(|path| file.starts_with(path));
+            (is_among && !is_other_file(descriptor, &file)).then_some(file)
+        })
 }
 
 /// Whether a process has another file than this one under the same path, as in a container.

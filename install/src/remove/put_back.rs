@@ -41,9 +41,9 @@ pub(super) fn copy_parent_modes(instance: &Instance, folder: &Path, moved: &[Pat
 }
 
 /// The shell commands that return the files in `folder` to their places, and start the instance.
-pub(super) fn commands(instance: &Instance, folder: &Path) -> Vec<String> {
-    let mut commands = Vec::from_iter(copy_command(folder, &instance.root));
-    commands.extend(copy_command(&folder.join(OUTSIDE_DIR), Path::new("/")));
+pub(super) fn commands(instance: &Instance, folder: &Path) -> Result<Vec<String>> {
+    let mut commands = Vec::from_iter(copy_command(folder, &instance.root)?);
+    commands.extend(copy_command(&folder.join(OUTSIDE_DIR), Path::new("/"))?);
 
     if instance.has_systemd() {
         commands.push("systemctl daemon-reload".to_owned());
@@ -52,21 +52,21 @@ pub(super) fn commands(instance: &Instance, folder: &Path) -> Vec<String> {
             kind.map(|kind| format!("systemctl start {}", kind.systemd_target(&instance.name))),
         );
     }
-    commands
+    Ok(commands)
 }
 
 /// Unlike `cp -a`, tar can leave existing files and directories alone, such as those of a new instance of this name.
-fn copy_command(from: &Path, to: &Path) -> Option<String> {
-    let names = entries(from).into_iter().map(|path| file_name(&path));
+fn copy_command(from: &Path, to: &Path) -> Result<Option<String>> {
+    let names = entries(from)?.into_iter().map(|path| file_name(&path));
     let names = names.filter(|name| name != RECORD_FILE && name != OUTSIDE_DIR);
     let names = Vec::from_iter(names.map(|name| shell_quote(Path::new(&name))));
 
-    (!names.is_empty()).then(|| {
+    Ok((!names.is_empty()).then(|| {
         format!(
             "tar -cC {} -- {} | tar -xpkC {} --keep-directory-symlink",
             shell_quote(from),
             names.join(" "),
             shell_quote(to)
         )
-    })
+    }))
 }

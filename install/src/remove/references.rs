@@ -48,7 +48,7 @@ pub(super) fn is_state_of_another(instance: &Instance, directory: &Path) -> Resu
 
 /// A file that cannot be read is left out, because a damaged instance must be removable.
 pub(super) fn of_instance(instance: &Instance) -> Vec<PathReference> {
-    let mut files = entries(&instance.config_dir());
+    let mut files = entries(&instance.config_dir()).unwrap_or_default();
     files.push(tunnel_config(instance));
     files
         .iter()
@@ -58,7 +58,7 @@ pub(super) fn of_instance(instance: &Instance) -> Vec<PathReference> {
 
 fn of_others(instance: &Instance) -> Result<Vec<PathReference>> {
     let mut found = Vec::new();
-    for other in Instance::candidates(&instance.root) {
+    for other in Instance::candidates(&instance.root)? {
         if other.name == instance.name {
             continue;
         }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use cli_support::instance_files::entries;
 use cli_support::settings::{self, is_same_socket};
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 
 use super::references::{self, is_within};
 use super::working_files;
-use crate::backup::{file_name, real_path, recovery_key};
+use crate::backup::{real_path, recovery_key};
 use crate::hsms;
 
 /// One sentence for each thing that stays when `moved` is gone.
@@ -17,8 +17,9 @@ pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
     let mut remains = hsm_tokens(instance);
     remains.extend(spare_hsm_instances(instance));
 
-    for kind in InstanceKind::ALL {
-        let file = instance.config_file(kind.role());
+    // A damaged instance must be removable. So the rest of this module skips the files that are reported here.
+    for role in InstanceKind::ALL.into_iter().flat_map(InstanceKind::roles) {
+        let file = instance.config_file(role);
         if file.exists() && settings::read(&file).is_err() {
             remains.push(format!(
                 "Whatever {} names outside the usual directories, because that file is damaged.",
@@ -26,13 +27,17 @@ pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
             ));
         }
     }
-    if let Some(url) = instance.setting("verifier", "database.url").pop() {
+    if let Some(url) = instance
+        .setting(ServerRole::Verifier, "database.url")
+        .unwrap_or_default()
+        .pop()
+    {
         remains.push(format!(
             "The PostgreSQL database {}, with the users and their devices. A new login service needs an empty one.",
             without_credentials(&url)
         ));
     }
-    if instance.has_role("verifier") {
+    if instance.has_role(ServerRole::Verifier) {
         remains.push(
             "Its registration at each D-TA that keeps running, whose operator can end it with `dta customer suspend`."
                 .to_owned(),
@@ -67,10 +72,10 @@ pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
 /// The tokens that are not files of the instance.
 fn hsm_tokens(instance: &Instance) -> Vec<String> {
     let mut tokens = Vec::new();
-    for file in entries(&instance.config_dir()) {
-        let name = file_name(&file);
-        let stem = name.strip_suffix(".toml");
-        let setting = |key| instance.setting(stem?, key).pop();
+    let mut files = entries(&instance.config_dir()).unwrap_or_default();
+    files.retain(|file| file.extension().is_some_and(|it| it == "toml"));
+    for document in files.iter().filter_map(|file| settings::read(file).ok()) {
+        let setting = |key| settings::strings_at(&document, key).pop();
         let Some((label, module)) = setting("token_label").zip(setting("module")) else {
             continue;
         };
@@ -87,13 +92,12 @@ fn hsm_tokens(instance: &Instance) -> Vec<String> {
 }
 
 fn spare_hsm_instances(instance: &Instance) -> Vec<String> {
-    let sockets = hsms::sockets(instance);
+    let sockets = hsms::sockets(instance).unwrap_or_default();
     let mut spares = Vec::new();
-    for other in Instance::all(&instance.root) {
+    for other in Instance::all(&instance.root).unwrap_or_default() {
         let socket = other
-            .setting("hsm", "socket")
-            .pop()
-            .map(|it| other.etc(&it));
+            .resolved_path(ServerRole::Hsm, "socket")
+            .unwrap_or_default();
         let is_used = socket.is_some_and(|own| sockets.iter().any(|it| is_same_socket(it, &own)));
         if is_used && other.name != instance.name && other.is_named() && other.kind().is_none() {
             spares.push(format!(

@@ -1,6 +1,6 @@
 use std::os::unix::fs::symlink;
 
-use cli_support::InstanceKind;
+use cli_support::{InstanceKind, ServerRole};
 
 use super::leftovers::{SetupCommand, ensure_none};
 use super::*;
@@ -41,7 +41,9 @@ fn an_instance_is_removed_only_with_its_name_repeated_and_its_files_are_kept() {
     });
 
     remove_east(&machine).unwrap();
-    let folder = finished_folders(&machine.instance("east")).remove(0);
+    let folder = finished_folders(&machine.instance("east"))
+        .unwrap()
+        .remove(0);
     assert_eq!(
         machine.read(folder.join("var/lib/dta/east/state.db")),
         "the keys"
@@ -147,7 +149,7 @@ fn only_the_instances_own_entries_leave_a_shared_directory() {
     symlink(machine.path("backups"), dta.folder()).unwrap();
 
     remove_east(machine).unwrap();
-    let left = ["backups", "data", "disk"].map(|it| entries(&machine.path(it)));
+    let left = ["backups", "data", "disk"].map(|it| entries(&machine.path(it)).unwrap());
     assert_eq!(left.concat(), others);
 }
 
@@ -170,7 +172,7 @@ fn only_files_that_are_this_instances_alone_leave_the_working_directory() {
     let machine = TestMachine::new();
     let [login, other] = ["login", "other"].map(|name| machine.instance(name));
     for instance in [&login, &other] {
-        machine.write(instance.config_file("verifier"), "");
+        machine.write(instance.config_file(ServerRole::Verifier), "");
     }
     machine.write("work/login-ceremony/manifest.json", "");
     let key = machine.path("work/login.recovery-key");
@@ -255,7 +257,7 @@ fn only_the_instances_own_entries_leave_a_directory_behind_a_link() {
     machine.write("b/east/key-names.json", "");
 
     remove_east(machine).unwrap();
-    let left = ["a/east", "b/east", "c/east"].map(|it| entries(&machine.path(it)));
+    let left = ["a/east", "b/east", "c/east"].map(|it| entries(&machine.path(it)).unwrap());
     assert_eq!(left.concat(), others);
 }
 
@@ -277,7 +279,7 @@ fn every_file_of_a_login_services_state_leaves_a_shared_directory() {
     let other = machine.write("data/login.html", "");
 
     remove_east(&machine).unwrap();
-    assert_eq!(entries(&machine.path("data")), [other]);
+    assert_eq!(entries(&machine.path("data")).unwrap(), [other]);
 }
 
 #[test]
@@ -302,4 +304,44 @@ fn a_guard_that_cannot_look_refuses() {
         remove_east(&machine),
         "north, so the removal may not be safe",
     );
+}
+
+#[test]
+fn a_removal_refuses_if_it_cannot_list_the_units() {
+    let machine = machine_with_east();
+    fs::create_dir_all(machine.path("etc/systemd")).unwrap();
+    symlink("system", machine.path("etc/systemd/system")).unwrap();
+    machine.assert_refuses("system, so the removal may not be safe", || {
+        remove_east(&machine)
+    });
+}
+
+#[test]
+fn an_instance_with_damaged_files_is_removed_and_each_file_is_named() {
+    let machine = machine_with_east();
+    let files =
+        ["authority", "hsm"].map(|it| machine.write(format!("etc/dta/east/{it}.toml"), "= ["));
+    remove_east(&machine).unwrap();
+
+    let folder = finished_folders(&machine.instance("east"))
+        .unwrap()
+        .remove(0);
+    let remains = RemovalRecord::read(&folder).unwrap().remains.concat();
+    for file in files {
+        assert!(!file.exists());
+        assert!(
+            remains.contains(&format!("Whatever {} names", file.display())),
+            "{remains}"
+        );
+    }
+}
+
+#[test]
+fn a_set_up_refuses_a_state_directory_that_it_cannot_list() {
+    let machine = TestMachine::new();
+    fs::create_dir_all(machine.path("var/lib/dta")).unwrap();
+    symlink("east", machine.path("var/lib/dta/east")).unwrap();
+    machine.assert_refuses("cannot read", || {
+        ensure_none(&machine.instance("east"), SetupCommand::PlainDta)
+    });
 }

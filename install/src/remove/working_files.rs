@@ -1,9 +1,10 @@
-//! Finds the files that an instance's set-up has left in the working directory. Each is identified by its content.
+//! Finds the files that an instance's set-up has left in the working directory. Each is identified by its content, so
+//! what cannot be read stays where it is.
 
 use std::path::{Path, PathBuf};
 
-use base::files;
 use base::text::MAX_FILE_LEN;
+use base::{Result, files};
 use ceremony::cli::current_set_plan;
 use ceremony::cli::plan_file::read_public_files;
 use ceremony::keys::{key_path, public_path};
@@ -27,17 +28,17 @@ pub(super) fn belonging_to(instance: &Instance) -> Vec<PathBuf> {
 }
 
 /// The files of earlier instances of this name, which were removed from another working directory.
-pub(super) fn of_removed(instance: &Instance) -> Vec<PathBuf> {
+pub(super) fn of_removed(instance: &Instance) -> Result<Vec<PathBuf>> {
     let Some(directory) = working_directory(instance) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
 
     let mut found = Vec::new();
-    for folder in finished_folders(instance) {
+    for folder in finished_folders(instance)? {
         let removed = Instance::at(&instance.name, &folder);
         found.extend(find(&removed, &instance.root, &directory));
     }
-    found
+    Ok(found)
 }
 
 /// The logs of `dta init` and `dta login start`. They hinder no set-up, but the next one would append to them.
@@ -94,7 +95,8 @@ pub(super) fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathB
     let plan = directory.join(format!("{}-plan.toml", owner.name));
     if plan.is_file() && is_plan_of(&plan, &records) {
         // A real holder's key is that person's, and outlives the D-TA.
-        if owner.is_trial() || !entries(&owner.softhsm_dir()).is_empty() {
+        if owner.is_trial() || entries(&owner.softhsm_dir()).is_ok_and(|tokens| !tokens.is_empty())
+        {
             found.extend(holder_keys(&plan, directory, &found));
         }
         found.push(plan);
@@ -230,7 +232,10 @@ fn registration_files(owner: &Instance, origin: Option<&str>, directory: &Path) 
 }
 
 fn recovery_keys(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathBuf> {
-    let mut others = Instance::all(root);
+    // Another instance may use the same key.
+    let Ok(mut others) = Instance::all(root) else {
+        return Vec::new();
+    };
     others.retain(|other| other.config_dir() != owner.config_dir());
 
     let mut keys = files_ending_in(directory, ".recovery-key");
@@ -248,7 +253,7 @@ fn files_ending_in(directory: &Path, ending: &str) -> Vec<PathBuf> {
 }
 
 fn files_where(directory: &Path, has_name: impl Fn(&str) -> bool) -> Vec<PathBuf> {
-    let mut files = entries(directory);
+    let mut files = entries(directory).unwrap_or_default();
     files.retain(|file| has_name(&file_name(file)) && file.is_file());
     files
 }

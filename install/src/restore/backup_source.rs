@@ -120,7 +120,7 @@ impl BackupSource {
             if path.is_dir() || path.is_file() {
                 std::fs::File::open(&path).map_err(|error| unreadable(&path, &error))?;
             }
-            unread.extend(entries(&path).into_iter().filter(|it| !it.is_symlink()));
+            unread.extend(entries(&path)?.into_iter().filter(|it| !it.is_symlink()));
         }
         Ok(())
     }
@@ -131,7 +131,8 @@ fn find_named_set(folder: &Path, file: &Path) -> Result<BackupSet> {
     let is_inside =
         file == name || file.with_file_name("").canonicalize().ok() == folder.canonicalize().ok();
     let set = BackupSet::from_file(&folder.join(name));
-    set.filter(|set| is_inside && BackupSet::list(folder).contains(set))
+    let all = BackupSet::list(folder)?;
+    set.filter(|set| is_inside && all.contains(set))
         .ok_or_else(|| {
             usage(format!(
                 "{} is not a backup in {}",
@@ -144,7 +145,7 @@ fn find_named_set(folder: &Path, file: &Path) -> Result<BackupSet> {
 
 /// The folder's newest backup. Never silently skips a newer one that is incomplete.
 fn find_newest_set(folder: &Path) -> Result<BackupSet> {
-    let mut all = BackupSet::list(folder);
+    let mut all = BackupSet::list(folder)?;
     let stamped = BackupSet::from_stamp(BackupStampFile::LastBackup, folder);
     // An interrupted copy may have left a configuration whose state has not arrived, and which no stamp names yet.
     all.retain(|set| set.state_file().exists() || stamped.as_ref().is_none_or(|last| set <= last));
@@ -152,9 +153,10 @@ fn find_newest_set(folder: &Path) -> Result<BackupSet> {
     all.extend(stamped.filter(|set| all.last().is_some_and(|last| set > last)));
 
     let Some(newest) = all.pop() else {
-        let is_backup =
-            |path: &PathBuf| !BackupSet::list(path).is_empty() || detect_kind(path).is_ok();
-        let inner = entries(folder).into_iter().filter(is_backup);
+        let is_backup = |path: &PathBuf| {
+            BackupSet::list(path).is_ok_and(|sets| !sets.is_empty()) || detect_kind(path).is_ok()
+        };
+        let inner = entries(folder)?.into_iter().filter(is_backup);
         let inner = Vec::from_iter(inner.map(|path| path.display().to_string()));
         if inner.is_empty() {
             return Err(

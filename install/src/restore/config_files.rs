@@ -53,9 +53,10 @@ impl<'a> FileAccess<'a> {
 
         // Every service must reach its settings and the certificates, and the nightly backup reads them all.
         let ending = entry.path.extension().and_then(|it| it.to_str());
-        let is_of_a_role = ["hsm.toml", "authority.toml", "proxy.toml"]
+        let is_of_a_role = InstanceKind::Dta
+            .roles()
             .iter()
-            .any(|name| entry.path.ends_with(name));
+            .any(|role| entry.path.ends_with(role.config_file_name()));
         if is_public || is_of_a_role || content.is_none_or(has_only_certificates) {
             return access(ROOT, ROOT, 0o755);
         }
@@ -105,7 +106,7 @@ pub(super) fn write(
             Some(_) if path.symlink_metadata().is_ok() => {}
             Some(content) => instance.write_file(&path, &content, owner, access.mode)?,
             // A killed run may have left an empty directory without its owner.
-            None if cli_support::instance_files::entries(&path).is_empty() => {
+            None if cli_support::instance_files::entries(&path)?.is_empty() => {
                 let (user, group) = instance.owner_ids(owner).unzip();
                 let made = DirBuilder::new()
                     .recursive(true)

@@ -7,7 +7,7 @@ use base::error::{refused, usage};
 use base::plural::pluralise;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io;
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER, output};
+use cli_support::{Instance, InstanceKind, RESTORE_MARKER, ServerRole, output};
 use login::{BackupTrust, LoginRestoreReport, NewerRestrictions};
 use login_server::verifier::{LoadedVerifierConfig, database};
 
@@ -36,9 +36,9 @@ fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
 
 fn has_login(args: &RestoreArgs) -> bool {
     let is_whole = |instance: &Instance| {
-        instance.has_role("verifier") && !instance.etc(RESTORE_MARKER).exists()
+        instance.has_role(ServerRole::Verifier) && !instance.etc(RESTORE_MARKER).exists()
     };
-    Instance::all(&args.instance.root).iter().any(is_whole)
+    Instance::all(&args.instance.root).is_ok_and(|all| all.iter().any(is_whole))
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
@@ -48,7 +48,7 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         None if has_login(args) => args
             .instance
             .find(InstanceKind::Login)?
-            .config_file("verifier"),
+            .config_file(ServerRole::Verifier),
         None => {
             let what = format!(
                 "{file} is a login service's database without its secrets, and no login service is set up on this machine"

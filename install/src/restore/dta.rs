@@ -18,7 +18,7 @@ use cli_support::instance_files::entries;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::is_json;
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceArgs, InstanceKind};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use operator_protocol::log_names::verifier_for_all_nodes;
 use quorum::ManifestChain;
 use serde_json::json;
@@ -35,7 +35,6 @@ use crate::hsms::other_sockets;
 use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 
-const ROLES: [&str; 3] = ["hsm", "authority", "proxy"];
 const MANUAL_RESTORE_HINT: &str = "If a D-TA's files are not in /etc/dta/NAME, use `dta ceremony restore`, or `dta ceremony recover` for a new HSM \
     (docs/guide/operations/restore.md)";
 
@@ -90,7 +89,7 @@ fn find_instance_name(
 ) -> Result<String> {
     let own_name = backup.chain().current().authority.as_str();
     let matches_backup = |instance: &Instance| {
-        let anchor = instance.path_setting("authority", "anchor_dir");
+        let anchor = instance.path_setting(ServerRole::Authority, "anchor_dir");
         anchor.is_ok_and(|anchor| {
             instance.name == own_name || anchor_path(&anchor, key.origin()).exists()
         })
@@ -136,7 +135,7 @@ impl<'a> DtaRestore<'a> {
             _ => restore.configured_path(role, key),
         };
         if restore.configuration.hsm_instances.is_empty() {
-            path("hsm", "module")?;
+            path(ServerRole::Hsm, "module")?;
         }
 
         Ok(Self {
@@ -145,10 +144,10 @@ impl<'a> DtaRestore<'a> {
             flags: &args.dta,
             backup,
             key,
-            staging: StagingDirs::new(path("authority", "state_dir")?),
-            anchor: path("authority", "anchor_dir")?,
+            staging: StagingDirs::new(path(ServerRole::Authority, "state_dir")?),
+            anchor: path(ServerRole::Authority, "anchor_dir")?,
             holders,
-            socket: OperatorSocketArgs::from_path(path("authority", "operator_socket")?),
+            socket: OperatorSocketArgs::from_path(path(ServerRole::Authority, "operator_socket")?),
         })
     }
 
@@ -212,8 +211,8 @@ impl<'a> DtaRestore<'a> {
                 .anchor_dir
                 .as_ref()
                 .map(|it| it.display())
-                .filter(|_| instance.has_role("authority"));
-            instance.ensure_setting("--anchor-dir", anchor, ("authority", "anchor_dir"))?;
+                .filter(|_| instance.has_role(ServerRole::Authority));
+            instance.ensure_setting("--anchor-dir", anchor, ServerRole::Authority, "anchor_dir")?;
         }
 
         let mut log = None;
@@ -222,7 +221,7 @@ impl<'a> DtaRestore<'a> {
             self.ensure_own_anchor()?;
             log = self.surviving_log()?;
             // An old state may have served again since the last attempt.
-            if !is_under_way || !self.staging.old_files().is_empty() {
+            if !is_under_way || !self.staging.old_files()?.is_empty() {
                 self.review_and_confirm(log.as_deref())?;
             }
 
@@ -236,7 +235,7 @@ impl<'a> DtaRestore<'a> {
         let _lock = restore.lock()?;
         crate::setup::create_socket_directory(instance)?;
         if is_state_restored {
-            restore.install_certificate("proxy")?;
+            restore.install_certificate(ServerRole::Proxy)?;
             self.ensure_token_matches()?;
         } else {
             self.prepare_machine()?;
@@ -246,13 +245,14 @@ impl<'a> DtaRestore<'a> {
         let log_start = self.activate_state()?;
 
         print_heading(4, 5, "the services");
-        let hsm = self.hsm_instance();
+        let hsm = self.hsm_instance()?;
         if hsm.name != instance.name && instance.has_systemd() {
-            steps::systemctl(&["enable", "--now", &hsm.unit("hsm")])?;
+            steps::systemctl(&["enable", "--now", &hsm.unit(ServerRole::Hsm)])?;
         }
-        let is_configured =
-            |role: &&str| instance.has_role(role) || hsm.has_role(role) && *role == "hsm";
-        let roles = Vec::from_iter(ROLES.into_iter().filter(is_configured));
+        let is_configured = |&role: &ServerRole| {
+            instance.has_role(role) || hsm.has_role(role) && role == ServerRole::Hsm
+        };
+        let roles = Vec::from_iter(InstanceKind::Dta.roles().into_iter().filter(is_configured));
         restore.start(&roles, || self.socket.status().is_ok())?;
 
         print_heading(5, 5, "the unlock");
@@ -260,7 +260,7 @@ impl<'a> DtaRestore<'a> {
         let unlock = GuidedUnlock {
             socket: &self.socket,
             keys: &self.holders,
-            shares: [self.shares(), entries(&self.records_dir())].concat(),
+            shares: [self.shares()?, entries(&self.records_dir())?].concat(),
             new_log: (log_start == RestoredLogStart::Restore)
                 .then(|| self.backup.chain().authority_id()),
         };
@@ -323,7 +323,7 @@ impl<'a> DtaRestore<'a> {
         let is_checkpoint = |file: &PathBuf| file.extension().is_some_and(|it| it == "checkpoint");
         if restore.was_set_up()
             && !own_anchor.exists()
-            && entries(&self.anchor).iter().any(is_checkpoint)
+            && entries(&self.anchor)?.iter().any(is_checkpoint)
         {
             return Err(other_dta_error());
         }
@@ -392,7 +392,11 @@ impl<'a> DtaRestore<'a> {
     /// Refuses a configuration that cannot be written, or whose settings are no TOML.
     fn ensure_valid_files(&self) -> Result {
         let (_root, trial) = self.restore.write_to_temp_root()?;
-        for role in ROLES.into_iter().filter(|role| trial.has_role(role)) {
+        for role in InstanceKind::Dta
+            .roles()
+            .into_iter()
+            .filter(|role| trial.has_role(*role))
+        {
             cli_support::settings::read(&trial.config_file(role)).map_err(|error| {
                 refused(format!("the backup's {role}.toml is damaged"))
                     .because(error)
@@ -432,7 +436,7 @@ impl<'a> DtaRestore<'a> {
             );
             print_wrapped("note: ", &note);
         }
-        if !self.staging.old_files().is_empty() {
+        if !self.staging.old_files()?.is_empty() {
             let note = format!(
                 "the files in {} will be replaced, and the old files kept.",
                 self.staging.state_dir.display()
@@ -505,20 +509,20 @@ impl<'a> DtaRestore<'a> {
             instance.chown_recursive(&self.anchor, InstanceKind::Dta.user())?;
         }
         instance.create_private_directory(&self.anchor, InstanceKind::Dta.user())?;
-        self.restore.install_certificate("proxy")?;
+        self.restore.install_certificate(ServerRole::Proxy)?;
 
         // The authority stops first, because the HSM signs its last entries.
-        let hsm = self.hsm_instance().unit("hsm");
-        let own_hsm = instance.unit("hsm");
+        let hsm = self.hsm_instance()?.unit(ServerRole::Hsm);
+        let own_hsm = instance.unit(ServerRole::Hsm);
         let has_running_spare = own_hsm != hsm
             && instance
-                .path_setting("hsm", "socket")
+                .path_setting(ServerRole::Hsm, "socket")
                 .is_ok_and(|socket| UnixStream::connect(socket).is_ok());
         steps::stop_services(
             instance,
             &[
                 &InstanceKind::Dta.systemd_target(&instance.name),
-                &instance.unit("authority"),
+                &instance.unit(ServerRole::Authority),
             ],
         )?;
         steps::stop_services(instance, &[&hsm])?;
@@ -548,10 +552,10 @@ impl<'a> DtaRestore<'a> {
     }
 
     fn write_state(&self, log: Option<&Path>) -> Result {
-        let mut left = entries(&self.staging.incoming);
-        left.extend(
-            Some(self.records_dir()).filter(|it| self.flags.new_hsm && !entries(it).is_empty()),
-        );
+        let mut left = entries(&self.staging.incoming)?;
+        if self.flags.new_hsm && !entries(&self.records_dir())?.is_empty() {
+            left.push(self.records_dir());
+        }
         if let Some(aside) = steps::move_aside(self.instance, left)? {
             print_wrapped(
                 "note: ",
@@ -580,7 +584,7 @@ impl<'a> DtaRestore<'a> {
             };
             DtaSubprocess::new(&subcommand)?
                 .with("--log-copy", log_copy.map(|(copy, _)| copy))
-                .with("--other-hsm-socket", other_sockets(self.instance))
+                .with("--other-hsm-socket", other_sockets(self.instance)?)
                 .with("--anchor-dir", [&self.anchor])
                 .with("--audit", log)
         };
@@ -588,7 +592,10 @@ impl<'a> DtaRestore<'a> {
         ceremony
             .with("--backup", [&self.restore.source.state])
             .with("--state-dir", [&self.staging.incoming])
-            .with("--hsm-config", [self.hsm_instance().config_file("hsm")])
+            .with(
+                "--hsm-config",
+                [self.hsm_instance()?.config_file(ServerRole::Hsm)],
+            )
             .run()
             .map_err(|error| match self.earlier_backup_remedy() {
                 Some(remedy) => error.remedy_is(remedy),
@@ -639,9 +646,13 @@ impl<'a> DtaRestore<'a> {
     }
 
     /// The files that a script has named with `--share`.
-    pub(super) fn shares(&self) -> Vec<PathBuf> {
-        let with_inner = |path: &PathBuf| [vec![path.clone()], entries(path)].concat();
-        self.flags.shares.iter().flat_map(with_inner).collect()
+    pub(super) fn shares(&self) -> Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        for path in &self.flags.shares {
+            files.push(path.clone());
+            files.extend(entries(path)?);
+        }
+        Ok(files)
     }
 
     fn print_summary(&self, log_start: RestoredLogStart) -> Result {

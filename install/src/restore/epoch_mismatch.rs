@@ -5,6 +5,7 @@ use base::error::{error_chain, refused};
 use ceremony::cli::backup::read_backup;
 use ceremony::cli::spawn_hsm;
 use ceremony::restore::MOVE_CHECKPOINT_FILES;
+use cli_support::ServerRole;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::terminal_io::print_wrapped;
 use quorum::{Epoch, ManifestChain};
@@ -66,7 +67,7 @@ impl DtaRestore<'_> {
         }
 
         // The token has just accepted this PIN, so the login costs no attempt.
-        let child = spawn_hsm(&self.hsm_instance().config_file("hsm")).ok()?;
+        let child = spawn_hsm(&self.hsm_instance().ok()?.config_file(ServerRole::Hsm)).ok()?;
         let labels = child.client().list_keys(SEAL_KEY_PREFIX).ok()?;
         let is_on_token = |chain: &ManifestChain| {
             let mut keys = chain.current().hsm_keys.iter();
@@ -103,7 +104,9 @@ impl DtaRestore<'_> {
     /// The folder's backups, oldest first.
     fn backups_in_folder(&self) -> Vec<BackupSet> {
         let folder = self.restore.source.folder.as_deref();
-        folder.map(BackupSet::list).unwrap_or_default()
+        folder
+            .and_then(|folder| BackupSet::list(folder).ok())
+            .unwrap_or_default()
     }
 }
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::{Error, Result};
 use ceremony::cli::SERVICE_USER;
-use cli_support::Instance;
 use cli_support::instance_files::{create_error, entries};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::{Instance, ServerRole};
 use hsm::HsmPinSource;
 use quorum::Name;
 
@@ -28,7 +28,7 @@ const NEW_HSM: RequiredInput = RequiredInput {
 impl DtaRestore<'_> {
     /// The instance whose `hsm.toml` leads to the HSM of this restore. That is the active HSM's, unless the flags name
     /// another token. A token that no instance is configured for takes the place of the D-TA's own.
-    pub(super) fn hsm_instance(&self) -> Instance {
+    pub(super) fn hsm_instance(&self) -> Result<Instance> {
         let flags = &self.flags.token;
         if !self.flags.new_hsm && flags.token_label.is_none() && flags.token_serial.is_none() {
             return self.instance.active_hsm_instance();
@@ -49,8 +49,8 @@ impl DtaRestore<'_> {
             .filter(is_named)
             .find_map(|hsm| self.instance_of(hsm))
         {
-            Some(instance) => instance,
-            None if self.instance.has_role("hsm") => self.instance.clone(),
+            Some(instance) => Ok(instance),
+            None if self.instance.has_role(ServerRole::Hsm) => Ok(self.instance.clone()),
             None => self.instance.active_hsm_instance(),
         }
     }
@@ -75,7 +75,7 @@ impl DtaRestore<'_> {
 
     /// Gets the token's name and PIN, and tries the HSM as its service will.
     pub(super) fn connect_to_hsm(&self) -> Result {
-        let instance = &self.hsm_instance();
+        let instance = &self.hsm_instance()?;
         let has_own_token = instance.etc("softhsm2.conf").exists() && instance.is_trial();
         if has_own_token && instance.softhsm_dir().exists() {
             instance.chown_recursive(&instance.softhsm_dir(), SERVICE_USER)?;
@@ -150,10 +150,10 @@ impl DtaRestore<'_> {
 
     /// Once the state is back: refuses each flag that names another token or PIN.
     pub(super) fn ensure_token_matches(&self) -> Result {
-        let instance = self.instance.active_hsm_instance();
+        let instance = self.instance.active_hsm_instance()?;
         for (key, given) in self.named_token() {
             let flag = format!("--{}", key.replace('_', "-"));
-            instance.ensure_setting(&flag, given, ("hsm", key))?;
+            instance.ensure_setting(&flag, given, ServerRole::Hsm, key)?;
         }
         ensure_same_file_content(
             "--pin-file",
@@ -248,17 +248,21 @@ impl DtaRestore<'_> {
         }
 
         // A vendor's backup stands in for its original only on the device for which that was set.
-        let names_another = keys
-            .iter()
-            .any(|(key, given)| *key != "module" && instance.setting("hsm", key).pop() != *given);
+        let mut names_another = false;
+        for (key, given) in &keys {
+            names_another |=
+                *key != "module" && instance.setting(ServerRole::Hsm, key)?.pop() != *given;
+        }
         let leaves_replacement = (self.flags.new_hsm || names_another)
-            && !instance.setting("hsm", "replaces_serial").is_empty();
+            && !instance
+                .setting(ServerRole::Hsm, "replaces_serial")?
+                .is_empty();
         if leaves_replacement {
             keys.push(("replaces_serial", None));
         }
 
         // The serial number of the earlier token would hide the one that is meant now.
-        let serial = instance.setting("hsm", "token_serial");
+        let serial = instance.setting(ServerRole::Hsm, "token_serial")?;
         let mut earlier = self.backup.chain().current().hsm_keys.iter();
         if self.flags.token.token_serial.is_none()
             && (leaves_replacement || earlier.any(|key| serial == [key.hsm.as_str()]))
@@ -271,24 +275,24 @@ impl DtaRestore<'_> {
     /// Changes the `hsm.toml` of `hsm_instance`, and has the authority use that HSM.
     fn configure(&self, hsm_instance: &Instance, keys: &[(&str, Option<String>)]) -> Result {
         if !keys.is_empty() {
-            self.save_original(&hsm_instance.config_file("hsm"))?;
-            hsm_instance.update_settings("hsm", keys)?;
+            self.save_original(&hsm_instance.config_file(ServerRole::Hsm))?;
+            hsm_instance.update_settings(ServerRole::Hsm, keys)?;
         }
 
         let instance = self.instance;
-        let socket = hsm_instance.setting("hsm", "socket").pop();
-        let others = instance.setting("authority", "other_hsm_sockets");
-        let is_switched = instance.active_hsm_instance().name != hsm_instance.name
+        let socket = hsm_instance.setting(ServerRole::Hsm, "socket")?.pop();
+        let others = instance.setting(ServerRole::Authority, "other_hsm_sockets")?;
+        let is_switched = instance.active_hsm_instance()?.name != hsm_instance.name
             || HsmServiceConfig::active(instance).is_none_or(|active| !active.has_unit());
         if is_switched || self.flags.new_hsm && !others.is_empty() {
-            self.save_original(&instance.config_file("authority"))?;
+            self.save_original(&instance.config_file(ServerRole::Authority))?;
             instance.update_settings(
-                "authority",
+                ServerRole::Authority,
                 &[("hsm_socket", socket), ("other_hsm_sockets", None)],
             )?;
             let note = format!(
                 "authority.toml now lists only the HSM of {}.",
-                hsm_instance.config_file("hsm").display()
+                hsm_instance.config_file(ServerRole::Hsm).display()
             );
             terminal_io::print_wrapped("note: ", &note);
         }
@@ -309,7 +313,10 @@ fn ask_setting(
     what: &str,
     parse: fn(&str) -> Result<String, String>,
 ) -> Result<(&'static str, Option<String>)> {
-    let before = instance.setting("hsm", key).pop().unwrap_or_default();
+    let before = instance
+        .setting(ServerRole::Hsm, key)?
+        .pop()
+        .unwrap_or_default();
     let or_as_before = |text: &str| parse(if text.is_empty() { &before } else { text });
     Ok((
         key,
@@ -324,7 +331,7 @@ fn ask_setting(
 
 fn ensure_token_directory(instance: &Instance) -> Result {
     let tokens = instance.softhsm_dir();
-    if !entries(&tokens).is_empty() {
+    if !entries(&tokens)?.is_empty() {
         return Ok(());
     }
 
@@ -340,7 +347,7 @@ fn ensure_token_directory(instance: &Instance) -> Result {
 
 fn pin_file(instance: &Instance) -> Result<PathBuf> {
     Ok(
-        match hsm::Config::read(&instance.config_file("hsm"))?.pin_file {
+        match hsm::Config::read(&instance.config_file(ServerRole::Hsm))?.pin_file {
             HsmPinSource::File(file) => file,
             HsmPinSource::Credential(name) => instance.etc(&name),
         },

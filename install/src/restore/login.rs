@@ -1,7 +1,5 @@
 //! The restore of a login: its machine, then its database, then its services.
 
-use std::path::PathBuf;
-
 use base::error::{conflict, usage};
 use base::plural::pluralise;
 use base::text::MAX_FILE_LEN;
@@ -9,7 +7,7 @@ use base::{Result, files};
 use cli_support::output::is_json;
 use cli_support::settings::{self, ensure_same_file_content};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, VERIFIER_USER};
+use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
 use login::{BackupTrust, LoginDatabase, NewerRestrictions};
 use login_server::verifier::{self, LoadedVerifierConfig, database};
 use serde_json::json;
@@ -32,8 +30,8 @@ struct DryRunReport {
 impl InstanceRestore<'_> {
     pub(super) fn restore_login(&self) -> Result {
         let instance = &self.instance;
-        let file = instance.config_file("verifier");
-        let state_dir = self.configured_path("verifier", "state_dir")?;
+        let file = instance.config_file(ServerRole::Verifier);
+        let state_dir = self.configured_path(ServerRole::Verifier, "state_dir")?;
         if self.args.check {
             let trial = self.dry_run()?;
             self.print_login_backup(&trial);
@@ -56,10 +54,11 @@ impl InstanceRestore<'_> {
             // Such files are of a new set-up, whose keys the D-TAs do not know.
             if let Some(other) = self.differing_files().first().filter(|_| !file.exists()) {
                 let remedy = format!("move {} elsewhere", instance.config_dir().display());
-                return Err(
-                    conflict(format!("{other} does not belong to this login service"))
-                        .remedy_is(remedy),
-                );
+                return Err(conflict(format!(
+                    "{} does not belong to this login service",
+                    other.display()
+                ))
+                .remedy_is(remedy));
             }
 
             terminal_io::mirror_until_prompt(!self.args.yes);
@@ -88,7 +87,7 @@ impl InstanceRestore<'_> {
         }
 
         create_directories(instance)?;
-        self.install_certificate("portal")?;
+        self.install_certificate(ServerRole::Portal)?;
 
         print_heading(3, 4, "the database");
         let loaded = LoadedVerifierConfig::read(&file)?;
@@ -103,7 +102,7 @@ impl InstanceRestore<'_> {
                 instance,
                 &[
                     &InstanceKind::Login.systemd_target(&instance.name),
-                    &instance.unit("verifier"),
+                    &instance.unit(ServerRole::Verifier),
                 ],
             )?;
             let restored = database::restore(
@@ -122,11 +121,16 @@ impl InstanceRestore<'_> {
         }
 
         print_heading(4, 4, "the services");
-        let mut roles = vec!["verifier", "portal", "console"];
-        roles.retain(|role| instance.has_role(role));
+        let mut roles = Vec::from(InstanceKind::Login.roles());
+        roles.retain(|role| instance.has_role(*role));
         // A console that was off stays off.
-        if instance.has_systemd() && !self.configuration.units.contains(&instance.unit("console")) {
-            roles.retain(|role| *role != "console");
+        if instance.has_systemd()
+            && !self
+                .configuration
+                .units
+                .contains(&instance.unit(ServerRole::Console))
+        {
+            roles.retain(|role| *role != ServerRole::Console);
         }
 
         self.start(&roles, || steps::login_status(instance).is_some())?;
@@ -191,10 +195,12 @@ impl InstanceRestore<'_> {
     /// Loads the configuration and restores the database, in temporary directories.
     fn dry_run(&self) -> Result<DryRunReport> {
         let (_root, trial) = self.write_to_temp_root()?;
-        let loaded = LoadedVerifierConfig::read(&trial.config_file("verifier"))?;
+        let loaded = LoadedVerifierConfig::read(&trial.config_file(ServerRole::Verifier))?;
         let users = super::database::dry_run(&loaded, &self.source.state, BackupTrust::Macs)?;
 
-        let is_own = self.was_set_up() && !self.args.check;
+        let own_file = self.instance.config_file(ServerRole::Verifier);
+        let is_own =
+            self.was_set_up() && !self.args.check && !self.displaced_files().contains(&own_file);
         let configured = if is_own { &self.instance } else { &trial };
         let flags = &self.args.login.postgres;
         let has_survived = match flags.server(configured)? {
@@ -220,7 +226,7 @@ impl InstanceRestore<'_> {
         let what = format!(
             "This is the login service at {}, as it was at {}, with {}.",
             self.configuration
-                .setting("verifier", "issuer")
+                .setting(ServerRole::Verifier, "issuer")
                 .unwrap_or_default(),
             self.describe_backup_time(),
             pluralise(trial.users, "user")
@@ -277,15 +283,18 @@ fn has_login(server: &verifier::PostgresConfig) -> Result<bool> {
 impl PostgresArgs {
     /// The database that the instance has once these flags are applied. `None` for `login.db`.
     fn server(&self, instance: &Instance) -> Result<Option<verifier::PostgresConfig>> {
-        let setting = |key| instance.setting("verifier", key).pop();
-        let file = |given: &Option<PathBuf>, key| {
-            given.clone().or_else(|| Some(instance.etc(&setting(key)?)))
-        };
-        match self.database.clone().or_else(|| setting("database.url")) {
+        let url = instance
+            .setting(ServerRole::Verifier, "database.url")?
+            .pop();
+        let password_file =
+            instance.resolved_path(ServerRole::Verifier, "database.password_file")?;
+        let ca_file = instance.resolved_path(ServerRole::Verifier, "database.ca_file")?;
+
+        match self.database.clone().or(url) {
             Some(url) => Ok(Some(verifier::PostgresConfig::new(
                 &url,
-                file(&self.database_password_file, "database.password_file"),
-                file(&self.database_ca_file, "database.ca_file"),
+                self.database_password_file.clone().or(password_file),
+                self.database_ca_file.clone().or(ca_file),
             ))),
             None if *self == Self::default() => Ok(None),
             None => Err(usage("this login service has no PostgreSQL database")
@@ -300,7 +309,7 @@ impl PostgresArgs {
         };
         has_login(&server)?;
 
-        let file = instance.config_file("verifier");
+        let file = instance.config_file(ServerRole::Verifier);
         let mut document = settings::read(&file)?;
         // Setup writes dotted keys too.
         let mut dotted = toml_edit::Table::new();
@@ -341,7 +350,8 @@ impl PostgresArgs {
         instance.ensure_setting(
             "--database",
             self.database.as_ref(),
-            ("verifier", "database.url"),
+            ServerRole::Verifier,
+            "database.url",
         )?;
         ensure_same_file_content(
             "--database-password-file",

@@ -33,7 +33,9 @@ use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER};
+use cli_support::{
+    Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER, ServerRole, settings,
+};
 use server_support::backup_stamps::BackupStampFile;
 use tempfile::TempDir;
 
@@ -132,7 +134,7 @@ impl<'a> InstanceRestore<'a> {
             configuration.rewrites_for_root(&instance.root)
         };
         if let Some(new) = &args.dta.anchor_dir
-            && let Some(old) = configuration.setting("authority", "anchor_dir")
+            && let Some(old) = configuration.setting(ServerRole::Authority, "anchor_dir")
         {
             rewrites
                 .prefixes
@@ -171,14 +173,15 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// A path in the configuration that this machine has, or else in the one that it will get.
-    fn configured_path(&self, role: &str, key: &str) -> Result<PathBuf> {
+    fn configured_path(&self, role: ServerRole, key: &str) -> Result<PathBuf> {
         let in_backup = self.configuration.setting(role, key);
         let in_backup = in_backup.map(|path| self.rewrites.apply(&path).to_string());
 
-        // `--check` assumes an empty machine.
+        // `--check` assumes an empty machine. A damaged file gives way to the backup's.
         let here = self
             .instance
             .setting(role, key)
+            .unwrap_or_default()
             .pop()
             .filter(|_| !self.args.check);
 
@@ -294,17 +297,28 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// The instance's files that are on this machine already, with other content than the backup's.
-    fn differing_files(&self) -> Vec<String> {
+    fn differing_files(&self) -> Vec<PathBuf> {
         let differs = |entry: &BackedUpFile| {
             let path = self.instance.root.join(&entry.path);
             let found = base::text::read_bytes(&path, base::text::MAX_FILE_LEN).ok()?;
-            (found != entry.bytes(&self.rewrites)?).then(|| path.display().to_string())
+            (found != entry.bytes(&self.rewrites)?).then_some(path)
         };
         self.configuration
             .files
             .iter()
             .filter_map(differs)
             .collect()
+    }
+
+    /// The files that make way for the backup's: those of an earlier attempt, and any configuration that is damaged.
+    fn displaced_files(&self) -> Vec<PathBuf> {
+        let mut files = self.differing_files();
+        if !self.is_second_attempt() {
+            files.retain(|file| {
+                file.extension().is_some_and(|it| it == "toml") && settings::read(file).is_err()
+            });
+        }
+        files
     }
 
     /// Whether an earlier attempt has laid out the files of another backup.
@@ -372,17 +386,18 @@ impl<'a> InstanceRestore<'a> {
             print_wrapped("note: ", &note);
         }
 
-        let differing = self.differing_files().join(", ");
-        if !differing.is_empty() {
-            let fate = if self.is_second_attempt() {
-                "are moved aside"
-            } else {
-                "stay"
-            };
-            print_wrapped(
-                "note: ",
-                &format!("these files differ from the backup's, and {fate}: {differing}"),
-            );
+        let displaced = self.displaced_files();
+        let mut kept = self.differing_files();
+        kept.retain(|file| !displaced.contains(file));
+        for (files, fate) in [(displaced, "are moved aside"), (kept, "stay")] {
+            if !files.is_empty() {
+                let list =
+                    Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(", ");
+                print_wrapped(
+                    "note: ",
+                    &format!("these files differ from the backup's, and {fate}: {list}"),
+                );
+            }
         }
 
         let warning = if self.was_set_up() {
@@ -399,16 +414,13 @@ impl<'a> InstanceRestore<'a> {
     /// Marks the restore as under way.
     fn begin(&self) -> Result {
         let _lock = self.backup_in_progress().map(|_| self.lock()).transpose()?;
-        if self.is_second_attempt() {
-            let moved = self.differing_files().into_iter().map(PathBuf::from);
-            if let Some(aside) = steps::move_aside(&self.instance, moved.collect())? {
-                print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
-            }
+        let marker = self.source.name() + if self.was_set_up() { WAS_SET_UP } else { "" };
+        if let Some(aside) = steps::move_aside(&self.instance, self.displaced_files())? {
+            print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
         }
 
         let directory = self.instance.config_dir();
         fs::create_dir_all(&directory).map_err(create_error(&directory))?;
-        let marker = self.source.name() + if self.was_set_up() { WAS_SET_UP } else { "" };
         Ok(files::replace(
             &self.instance.etc(RESTORE_MARKER),
             marker.as_bytes(),
@@ -463,7 +475,7 @@ impl<'a> InstanceRestore<'a> {
         if !copy.starts_with(&own) && (!self.is_in_local_folder() || arriving.exists()) {
             // What another copy has left stays in the folder, and so in the next copy.
             let aside = own.join(format!("{}{}", backup::EARLIER_PREFIX, unix_seconds()));
-            let mut left = entries(&own);
+            let mut left = entries(&own)?;
             left.retain(|path| *path != aside);
             if !self.is_in_local_folder() && !left.is_empty() {
                 state_swap::move_into(&aside, &left)?;
@@ -489,7 +501,7 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// Gives the proxy or the portal the certificate of the flags. Asks for one if it has none.
-    fn install_certificate(&self, role: &str) -> Result {
+    fn install_certificate(&self, role: ServerRole) -> Result {
         let Some(listener) = TlsListenerConfig::find(&self.instance.config_dir(), role) else {
             return self.args.certificate.ensure_none(role);
         };
@@ -517,7 +529,7 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// Starts the target, and all else that was enabled.
-    fn start(&self, roles: &[&str], is_ready: impl Fn() -> bool) -> Result {
+    fn start(&self, roles: &[ServerRole], is_ready: impl Fn() -> bool) -> Result {
         let target = self.source.kind.systemd_target(&self.instance.name);
         let mut units = Vec::from_iter(self.configuration.units.iter().map(String::as_str));
         units.retain(|unit| *unit != target);

@@ -11,8 +11,8 @@ use base::Result;
 use base::error::{ErrorContext, conflict, refused};
 use base::time::unix_seconds;
 use ceremony::restore::{backup_checkpoint, changes_after, ensure_entries_since};
-use cli_support::InstanceKind;
 use cli_support::instance_files::entries;
+use cli_support::{InstanceKind, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 use server_support::backup_stamps::BackupStampFile;
 
@@ -38,7 +38,7 @@ impl DtaRestore<'_> {
         }
 
         let own = self.staging.state_dir.join(AUDIT_DIR);
-        if !entries(&own).is_empty() {
+        if !entries(&own)?.is_empty() {
             return self.ensure_complete_log(own).map(Some);
         }
 
@@ -131,7 +131,7 @@ impl DtaRestore<'_> {
         };
 
         let verify = |folder: &PathBuf| -> Result<_> {
-            let mut shards = entries(&folder.join(AUDIT_DIR));
+            let mut shards = entries(&folder.join(AUDIT_DIR))?;
             // A restore needs no archived shard, and reading them all can take long.
             shards.retain(|shard| self.restore.args.check && shard.join("checkpoint").exists());
             let log = log_copy_path(folder);
@@ -141,7 +141,7 @@ impl DtaRestore<'_> {
 
         // A backup from before an earlier restore belongs to one of the old logs.
         verify(folder).or_else(|error| {
-            let old = entries(&folder.join(OLD_LOGS_DIR));
+            let old = entries(&folder.join(OLD_LOGS_DIR))?;
             old.iter()
                 .find_map(|folder| verify(folder).ok())
                 .ok_or_else(|| {
@@ -196,7 +196,7 @@ impl DtaRestore<'_> {
         let original = |key| {
             self.restore
                 .configuration
-                .setting("authority", key)
+                .setting(ServerRole::Authority, key)
                 .map(PathBuf::from)
         };
         if original("anchor_dir").is_none_or(|anchor| !is_same_path(&anchor, &self.anchor)) {

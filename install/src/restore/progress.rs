@@ -10,7 +10,7 @@ use std::path::Path;
 use audit::EventName;
 use auditor::EntryFilter;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER};
+use cli_support::{Instance, InstanceKind, RESTORE_MARKER, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::operator::AuthorityState;
 
@@ -73,7 +73,7 @@ pub(crate) fn is_unfinished(instance: &Instance) -> bool {
     }
 
     // A login has only the marker, and so has a D-TA whose configuration is not back yet.
-    let Ok(state_dir) = instance.path_setting("authority", "state_dir") else {
+    let Ok(state_dir) = instance.path_setting(ServerRole::Authority, "state_dir") else {
         return true;
     };
 

@@ -149,7 +149,8 @@ impl DtaRestore<'_> {
             return Vec::new();
         };
 
-        let files = self.shares();
+        // The ceremony refuses a holder without a share.
+        let files = self.shares().unwrap_or_default();
         let set_id = domain.set.set_id().to_string();
         let share_of = |key: &PathBuf| {
             let name = key.file_stem()?;
@@ -207,7 +208,7 @@ impl DtaRestore<'_> {
             "give each customer the new node key, which is in {}.",
             instance.etc(VKEY_FILE).display()
         ));
-        for request in entries(&instance.config_dir()) {
+        for request in entries(&instance.config_dir()).unwrap_or_default() {
             if request.extension().is_some_and(|it| it == "request") {
                 next(&format!(
                     "run `dta customer accept {} --instance {}{}`. That login service's operator passes the answer \

@@ -41,20 +41,20 @@ impl StagingDirs {
     }
 
     /// What the state directory held before this restore, without what earlier restores have replaced.
-    pub(super) fn old_files(&self) -> Vec<PathBuf> {
-        let mut old = entries(&self.state_dir);
+    pub(super) fn old_files(&self) -> Result<Vec<PathBuf>> {
+        let mut old = entries(&self.state_dir)?;
         old.retain(|path| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             *path != self.incoming && !name.starts_with(REPLACED_PREFIX)
         });
-        old
+        Ok(old)
     }
 
     /// Does what is left of the exchange. Returns where it has put old files.
     pub(super) fn exchange(&self) -> Result<Option<PathBuf>> {
         let mut replaced = None;
         if self.incoming.exists() {
-            let old = self.old_files();
+            let old = self.old_files()?;
             if !old.is_empty() {
                 let mut names = (unix_seconds()..)
                     .map(|time| self.state_dir.join(format!("{REPLACED_PREFIX}{time}")));
@@ -70,7 +70,7 @@ impl StagingDirs {
 
         if self.arrived.exists() {
             // No authority starts without `state.db`, so that comes last.
-            let mut new = entries(&self.arrived);
+            let mut new = entries(&self.arrived)?;
             new.sort_by_key(|path| path.ends_with(STATE_FILE));
             move_into(&self.state_dir, &new)?;
             fs::remove_dir(&self.arrived).map_err(create_error(&self.arrived))?;
@@ -133,7 +133,10 @@ mod tests {
             staging.exchange().unwrap();
 
             let read = |path: PathBuf| fs::read_to_string(path).unwrap();
-            let kept = entries(root).into_iter().flat_map(|it| entries(&it));
+            let kept = entries(root)
+                .unwrap()
+                .into_iter()
+                .flat_map(|it| entries(&it).unwrap());
             assert_eq!(Vec::from_iter(kept.map(read)), ["old"; 2], "{places:?}");
             assert_eq!(
                 ["audit", STATE_FILE].map(|name| read(root.join(name))),

@@ -32,7 +32,7 @@ fn backed_up_dta() -> TestDta {
 /// Copies a directory with all that it holds.
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
-    for source in entries(from) {
+    for source in entries(from).unwrap() {
         let copy = to.join(source.file_name().unwrap());
         if source.is_dir() {
             copy_tree(&source, &copy);
@@ -512,7 +512,7 @@ fn a_backups_file_never_replaces_one_that_the_machine_has() {
     )
     .unwrap();
     assert_eq!(new.read(own), "# the operator's own");
-    assert!(new.instance("east").has_role("authority"));
+    assert!(new.instance("east").has_role(ServerRole::Authority));
 }
 
 #[test]
@@ -526,4 +526,33 @@ fn the_flags_for_the_other_kind_of_instance_are_not_ignored() {
         "--replace",
         "this is a login service's backup",
     );
+}
+
+#[test]
+fn only_a_damaged_configuration_gives_way_to_the_backups() {
+    let dta = backed_up_dta();
+    let damaged = dta
+        .machine
+        .write(dta.instance.config_file(ServerRole::Authority), "= [");
+    dta.machine.write(
+        dta.instance.config_file(ServerRole::Proxy),
+        "# the operator's own",
+    );
+    assert_ends_in_place(&dta, "", "is on this machine already, with its state");
+    assert_ends_in_place(&dta, "--replace", ASKS_FOR_CONSENT);
+
+    let args = dta.machine.args(&dta.folder().display().to_string());
+    let source = BackupSource::locate(&dta.folder(), None).unwrap();
+    let configuration = source.read_configuration(None).unwrap().unwrap();
+    let restore = InstanceRestore::new(&args, source, configuration).unwrap();
+    assert_eq!(restore.displaced_files(), [damaged]);
+}
+
+#[test]
+fn a_log_that_cannot_be_listed_does_not_count_as_lost() {
+    let dta = backed_up_dta();
+    let log = dta.state_dir().join("audit");
+    fs::remove_dir_all(&log).unwrap();
+    std::os::unix::fs::symlink("audit", &log).unwrap();
+    assert_ends_in_place(&dta, "--replace", &format!("cannot read {}", log.display()));
 }

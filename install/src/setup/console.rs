@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::usage;
-use cli_support::Instance;
+use cli_support::{Instance, ServerRole};
 use login::settings::Origin;
 use toml::Value;
 
@@ -43,21 +43,24 @@ impl ConsoleSetupArgs {
     /// For a console that is set up: applies the flags for its certificate, and refuses another address.
     pub(crate) fn apply(&self, instance: &Instance) -> Result {
         let url = self.console.as_ref().map(Origin::as_str);
-        instance.ensure_setting("--console", url, ("console", "url"))?;
+        instance.ensure_setting("--console", url, ServerRole::Console, "url")?;
         instance.ensure_setting(
             "--console-listen",
             self.console_listen,
-            ("console", "listen"),
+            ServerRole::Console,
+            "listen",
         )?;
 
         let Some(chain) = &self.console_cert else {
             return Ok(());
         };
-        let Some(listener) = TlsListenerConfig::find(&instance.config_dir(), "console") else {
+        let Some(listener) = TlsListenerConfig::find(&instance.config_dir(), ServerRole::Console)
+        else {
             return instance.ensure_setting(
                 "--console-cert",
                 Some(chain.display()),
-                ("console", "tls_cert"),
+                ServerRole::Console,
+                "tls_cert",
             );
         };
 
@@ -162,7 +165,7 @@ impl<'a> ConsoleSetup<'a> {
             ("issuer", issuer.as_str().into()),
             ("verifier_socket", socket_value(instance, "console.sock")),
         ];
-        keys.extend(monitor.settings(instance, "console"));
+        keys.extend(monitor.settings(instance, ServerRole::Console));
 
         let ca_file = crate::certificate::recorded_ca(instance).or(ca_file.map(Path::to_owned));
         for (key, file, copy) in [
@@ -177,6 +180,6 @@ impl<'a> ConsoleSetup<'a> {
             }
         }
 
-        instance.write_missing(&[instance.render_config("console", &keys)])
+        instance.write_missing(&[instance.render_config(ServerRole::Console, &keys)])
     }
 }

@@ -6,7 +6,7 @@ use base::error::failed;
 use base::text::{MAX_FILE_LEN, ZeroizingText};
 use base::{Error, ExitKind, Result, files};
 use cli_support::settings::{self, parse_document, strings_at, values};
-use cli_support::{Instance, VERIFIER_USER};
+use cli_support::{Instance, ServerRole, VERIFIER_USER};
 use login_server::verifier::{Config, database};
 use toml_edit::{Item, Value};
 
@@ -65,13 +65,13 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
     }
 
     // This machine may be in another network than the first, so its shell's proxy takes precedence.
-    let customer = Config::read(&instance.config_file("verifier"))?.customer;
+    let customer = Config::read(&instance.config_file(ServerRole::Verifier))?.customer;
     let customer = client::Config::load(&customer).map_err(client::failure::from_config_error)?;
     let proxy = outbound_proxy::from_shell(&customer).or(proxy_of_first);
     outbound_proxy::write_settings(instance, proxy, &config.issuer)?;
 
     portal.install_certificate(instance, &args.listener)?;
-    database::set_up(&instance.config_file("verifier"), true)
+    database::set_up(&instance.config_file(ServerRole::Verifier), true)
 }
 
 /// The first machine's `behind`, unless `--balancer` names others. Without it, every caller would have the load
@@ -90,11 +90,11 @@ fn trusted_proxies(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
     };
 
     // Running setup again must not fail over the lines that an earlier release did not copy.
-    let own = instance.setting("portal", "behind.proxies");
-    if instance.has_role("portal") && !proxies.iter().all(|proxy| own.contains(proxy)) {
+    let own = instance.setting(ServerRole::Portal, "behind.proxies")?;
+    if instance.has_role(ServerRole::Portal) && !proxies.iter().all(|proxy| own.contains(proxy)) {
         let text = format!(
             "{} lacks proxies that {} lists; copy `behind` from there, and reload the portal",
-            instance.config_file("portal").display(),
+            instance.config_file(ServerRole::Portal).display(),
             file.display()
         );
         cli_support::terminal_io::print_diagnostic("warning: ", &text);
@@ -149,7 +149,7 @@ struct PeerConfigFiles<'a> {
 impl PeerConfigFiles<'_> {
     fn add_verifier_config(&mut self, monitor: &MonitorArgs) -> Result {
         let mut file = parse_document(&self.read(&mut "verifier.toml".into())?.1)?;
-        let monitoring = monitor.settings(self.instance, "verifier");
+        let monitoring = monitor.settings(self.instance, ServerRole::Verifier);
         for (key, value) in machine_settings(self.instance)
             .into_iter()
             .chain(monitoring)

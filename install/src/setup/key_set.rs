@@ -11,7 +11,7 @@ use base::files::{self, DraftFile, FileVisibility, low_level};
 use base::text::{MAX_FILE_LEN, ZeroizingText};
 use cli_support::instance_files::create_error;
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, VERIFIER_USER, settings};
+use cli_support::{Instance, ServerRole, VERIFIER_USER, settings};
 use login_server::verifier::{Config, LoadedVerifierConfig};
 use toml_edit::DocumentMut;
 
@@ -36,7 +36,7 @@ impl LoginKeySet {
     /// Writes these keys, and points the instance's configuration at them. The caller reloads the verifier.
     pub(crate) fn install(&self, instance: &Instance) -> Result {
         cli_support::instance_files::set_default_umask();
-        let file = instance.config_file("verifier");
+        let file = instance.config_file(ServerRole::Verifier);
         let in_use = Config::read(&file)?.key_files()?;
 
         let texts = self
@@ -107,7 +107,7 @@ impl LoginKeySet {
 pub(crate) fn finalise(instance: &Instance) -> Result {
     let next = instance.etc(NEXT_CUSTOMER);
     let usual = instance.etc(CUSTOMER);
-    if instance.setting("verifier", "customer") == [NEXT_CUSTOMER] {
+    if instance.setting(ServerRole::Verifier, "customer")? == [NEXT_CUSTOMER] {
         // These are about the last split of the old key.
         for record in ["split", "old"].map(|ending| usual.with_added_extension(ending)) {
             low_level::remove_if_exists(&record).map_err(create_error(&record))?;
@@ -117,7 +117,10 @@ pub(crate) fn finalise(instance: &Instance) -> Result {
             &files::read(&next, MAX_FILE_LEN)?,
             FileVisibility::Public,
         )?;
-        instance.update_settings("verifier", &[("customer", Some(CUSTOMER.to_owned()))])?;
+        instance.update_settings(
+            ServerRole::Verifier,
+            &[("customer", Some(CUSTOMER.to_owned()))],
+        )?;
     }
 
     low_level::remove_if_exists(&next).map_err(create_error(&next))?;
@@ -134,7 +137,7 @@ pub(crate) fn delete_drafts(instance: &Instance) -> Result {
 
 /// Deletes the old private keys. Only call this if the database opens without them, or another machine still has them.
 pub(crate) fn delete_old(instance: &Instance) -> Result {
-    let config = Config::read(&instance.config_file("verifier"))?;
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
     if let Some(previous) = config.previous.as_ref().filter(|it| it.detached) {
         let mut pins = settings::read(&previous.customer)?;
         if pins.remove("key_file").is_some() {

@@ -7,7 +7,7 @@ use base::error::{failed, usage};
 use base::text::ZeroizingText;
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::create_error;
-use cli_support::{Instance, InstanceKind, VERIFIER_USER};
+use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
 use client::{Client, DtaSelection, KeySelection};
 use login::id_tokens::{IdTokenKey, JwtAlgorithm};
 use login::settings::Origin;
@@ -107,7 +107,7 @@ pub(crate) fn set_up(
         let password = args.database_password_file.clone();
         let ca = args.database_ca_file.clone();
         if database::has_a_login(&PostgresConfig::new(url, password, ca))?
-            && !instance.has_role("verifier")
+            && !instance.has_role(ServerRole::Verifier)
         {
             return Err(Error::new(
                 ExitKind::Conflict,
@@ -147,7 +147,7 @@ pub(crate) fn set_up(
     }
 
     portal.install_certificate(instance, listener)?;
-    database::set_up(&instance.config_file("verifier"), false)?;
+    database::set_up(&instance.config_file(ServerRole::Verifier), false)?;
     console.map_or(Ok(()), |console| {
         console.write(instance, issuer, ca_file, &listener.monitor)
     })
@@ -161,7 +161,7 @@ pub(crate) fn fetch_server_share(
     let client = Client::new(config).map_err(failure::from_client_error)?;
     // This login may be running already.
     if let Some(login) = CommandRequestRecorder::for_customer(
-        &instance.config_file("verifier"),
+        &instance.config_file(ServerRole::Verifier),
         &instance.etc("customer.toml"),
     ) {
         client.keep_notes_in(std::sync::Arc::new(login));
@@ -234,7 +234,7 @@ fn verifier_config(
         ),
         ("require_proof", true.into()),
     ]);
-    keys.extend(monitor.settings(instance, "verifier"));
+    keys.extend(monitor.settings(instance, ServerRole::Verifier));
 
     let database = [
         ("database.url", args.database.as_deref()),
@@ -255,7 +255,7 @@ fn verifier_config(
             .filter_map(|(key, text)| Some((key, text?.into()))),
     );
 
-    instance.render_config("verifier", &keys)
+    instance.render_config(ServerRole::Verifier, &keys)
 }
 
 /// The keys of `verifier.toml` that name this machine's paths and users.
@@ -306,16 +306,16 @@ impl PortalSetup {
     ) -> Result<Self> {
         let has_tls = issuer.is_https() && !args.behind_proxy;
         let given = if has_tls {
-            listener.certificate(instance, "dta-portal")?
+            listener.certificate(instance, ServerRole::Portal)?
         } else {
-            listener.certificate.ensure_none("portal")?;
+            listener.certificate.ensure_none(ServerRole::Portal)?;
             None
         };
 
         let url = issuer.url();
         let listen = listener.listen_address(
             instance,
-            "portal",
+            ServerRole::Portal,
             &format!(
                 "{}:{}",
                 url.host_str().unwrap_or_default(),
@@ -333,7 +333,7 @@ impl PortalSetup {
             ("listen", listen.to_string().into()),
             ("verifier_socket", socket_value(instance, "verifier.sock")),
         ];
-        keys.extend(listener.monitor.settings(instance, "portal"));
+        keys.extend(listener.monitor.settings(instance, ServerRole::Portal));
         if has_tls {
             let [chain, key] = super::tls_files(instance, given.as_ref());
             keys.extend([
@@ -356,8 +356,8 @@ impl PortalSetup {
 
         Ok(Self {
             texts: [
-                instance.render_config("portal", &keys),
-                super::socket_unit(instance, "portal", listen),
+                instance.render_config(ServerRole::Portal, &keys),
+                super::socket_unit(instance, ServerRole::Portal, listen),
             ],
             host: has_tls.then(|| issuer.host()),
             supplied_certificate: given,
@@ -369,7 +369,8 @@ impl PortalSetup {
             listener.install_certificate(
                 instance,
                 self.supplied_certificate.as_ref(),
-                ("portal", host),
+                ServerRole::Portal,
+                host,
             )
         };
         self.host.as_ref().map_or(Ok(()), deliver)

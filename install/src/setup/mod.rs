@@ -16,7 +16,7 @@ use base::Result;
 use base::error::failed;
 use ceremony::cli::SERVICE_USER;
 use cli_support::instance_files::create_error;
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use zeroize::Zeroizing;
 
 use self::login::LoginSetup;
@@ -96,7 +96,12 @@ pub(crate) fn set_up_dta(
     }
 
     let host = inputs.public_authority.host();
-    listener.install_certificate(instance, inputs.certificate.as_ref(), ("proxy", &host))
+    listener.install_certificate(
+        instance,
+        inputs.certificate.as_ref(),
+        ServerRole::Proxy,
+        &host,
+    )
 }
 
 /// Every non-secret file, with its text.
@@ -120,11 +125,11 @@ fn config_files(
         ("tls_key", path(&key)),
         ("authority_socket", socket("authority.sock")),
     ];
-    proxy.extend(monitor_args.settings(instance, "proxy"));
+    proxy.extend(monitor_args.settings(instance, ServerRole::Proxy));
 
     let mut texts = vec![
         instance.render_config(
-            "hsm",
+            ServerRole::Hsm,
             &[
                 ("module", path(&inputs.module)),
                 ("token_label", inputs.token_label.as_str().into()),
@@ -134,7 +139,7 @@ fn config_files(
             ],
         ),
         instance.render_config(
-            "authority",
+            ServerRole::Authority,
             &[
                 (
                     "state_dir",
@@ -149,15 +154,15 @@ fn config_files(
                 ("monitor_listen", monitor.as_str().into()),
             ],
         ),
-        instance.render_config("proxy", &proxy),
-        socket_unit(instance, "proxy", inputs.listen),
+        instance.render_config(ServerRole::Proxy, &proxy),
+        socket_unit(instance, ServerRole::Proxy, inputs.listen),
         instance.systemd_drop_in(
-            "authority",
+            ServerRole::Authority,
             "socket",
             format!("[Socket]\nListenStream=\nListenStream={monitor}\n"),
         ),
         instance.systemd_drop_in(
-            "authority",
+            ServerRole::Authority,
             "service",
             format!("[Service]\nReadWritePaths=\"{}\"\n", anchor.display()),
         ),
@@ -183,7 +188,7 @@ fn config_files(
 }
 
 /// The drop-in that has a socket unit listen on `address`.
-fn socket_unit(instance: &Instance, role: &str, address: SocketAddr) -> (PathBuf, String) {
+fn socket_unit(instance: &Instance, role: ServerRole, address: SocketAddr) -> (PathBuf, String) {
     let listening = |on: String| format!("[Socket]\nListenStream=\nListenStream={on}\n");
     let (file, text) = instance.systemd_drop_in(role, "socket", listening(address.to_string()));
     let is_written = fs::read_to_string(&file).is_ok_and(|found| found == text);
@@ -237,7 +242,7 @@ pub(crate) fn create_software_token(instance: &Instance) -> Result {
     let so_pin = hsm::HsmPinSource::File(instance.etc("so-pin")).read()?;
     hsm::create_software_token(
         &std::env::current_exe().map_err(failed)?,
-        &instance.config_file("hsm"),
+        &instance.config_file(ServerRole::Hsm),
         &so_pin,
     )
     .map_err(base::Error::from)

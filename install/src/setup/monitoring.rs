@@ -5,14 +5,19 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use base::error::failed;
 use base::{Result, files};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, settings};
+use cli_support::{Instance, ServerRole, settings};
 use toml::Value;
 use wire::address::IpRange;
 
 use crate::steps::systemctl;
 
 /// The servers that have `monitor_callers`. The authority has no network, so its proxy serves its metrics.
-const ROLES: [&str; 4] = ["proxy", "verifier", "portal", "console"];
+const ROLES: [ServerRole; 4] = [
+    ServerRole::Proxy,
+    ServerRole::Verifier,
+    ServerRole::Portal,
+    ServerRole::Console,
+];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MonitorArgs {
@@ -24,7 +29,11 @@ pub(crate) struct MonitorArgs {
 
 impl MonitorArgs {
     /// The monitoring keys for a new configuration file of `role`.
-    pub(super) fn settings(&self, instance: &Instance, role: &str) -> Vec<(&'static str, Value)> {
+    pub(super) fn settings(
+        &self,
+        instance: &Instance,
+        role: ServerRole,
+    ) -> Vec<(&'static str, Value)> {
         self.settings_at(self.address(default_port(instance, role)))
     }
 
@@ -51,7 +60,7 @@ impl MonitorArgs {
     }
 
     /// Returns whether the file has changed.
-    fn update_file(&self, instance: &Instance, role: &str) -> Result<bool> {
+    fn update_file(&self, instance: &Instance, role: ServerRole) -> Result<bool> {
         let file = instance.config_file(role);
         let mut document = settings::read(&file)?;
 
@@ -125,10 +134,10 @@ impl MonitorArgs {
     }
 }
 
-fn default_port(instance: &Instance, role: &str) -> u16 {
+fn default_port(instance: &Instance, role: ServerRole) -> u16 {
     match role {
-        "verifier" => instance.monitor_port(),
-        "console" => instance.monitor_ports().nth(1).unwrap_or_default(),
+        ServerRole::Verifier => instance.monitor_port(),
+        ServerRole::Console => instance.monitor_ports().nth(1).unwrap_or_default(),
         _ => instance.monitor_port() + 1,
     }
 }

@@ -181,14 +181,17 @@ fn new_keys_overwrite_no_key_in_use() {
 fn keys_with_which_no_verifier_starts_do_not_take_effect() {
     let machine = TestMachine::with_login_files();
     let login = machine.instance("login");
-    let before = machine.read(login.config_file("verifier"));
+    let before = machine.read(login.config_file(ServerRole::Verifier));
 
     let keys = second_keys(&machine, "server-share-2", server_share(3));
     crate::testing::assert_refused(
         keys.install(&login),
         "is not the server share of these D-TAs",
     );
-    assert_eq!(machine.read(login.config_file("verifier")), before);
+    assert_eq!(
+        machine.read(login.config_file(ServerRole::Verifier)),
+        before
+    );
     assert!(!login.etc(key_set::OLD_KEYS_FILE).exists());
 }
 
@@ -259,6 +262,39 @@ fn no_flag_installs_a_certificate_that_callers_would_refuse() {
         let args: SetupArgs = machine.args(&format!(
             "east --tls-cert ~/{directory}/tls.pem --tls-key ~/{directory}/tls.key --ca-file ~/wrong/ca.pem"
         ));
-        machine.assert_refuses(refusal, || args.listener.apply(&east, "proxy", false));
+        machine.assert_refuses(refusal, || {
+            args.listener.apply(&east, ServerRole::Proxy, false)
+        });
     }
+}
+
+#[test]
+fn the_new_pins_are_kept_while_the_verifiers_file_is_damaged() {
+    let machine = TestMachine::with_login_files();
+    let login = machine.instance("login");
+    machine.write(
+        login.etc("next-customer.toml"),
+        "the only pins of the new keys",
+    );
+    machine.write(
+        login.config_file(ServerRole::Verifier),
+        "customer = 'next-customer.toml'\n= [",
+    );
+    machine.assert_refuses("verifier.toml", || key_set::finalise(&login));
+}
+
+#[test]
+fn a_damaged_hsm_file_is_ignored_only_if_another_hsm_is_the_active_one() {
+    let machine = TestMachine::new();
+    machine.write(
+        "etc/dta/east/authority.toml",
+        "hsm_socket = '/run/spare.sock'",
+    );
+    machine.write("etc/dta/east/hsm.toml", "socket = '/run/east.sock'");
+    machine.write("etc/dta/spare/hsm.toml", "= [");
+    let east = machine.instance("east");
+    machine.assert_refuses("spare/hsm.toml", || east.active_hsm_instance());
+
+    machine.write("etc/dta/third/hsm.toml", "socket = '/run/spare.sock'");
+    assert_eq!(east.active_hsm_instance().unwrap().name, "third");
 }

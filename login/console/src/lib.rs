@@ -146,7 +146,7 @@ async fn serve(file: &Path, config: Config, inherited: InheritedListeners) -> Re
         (Some(chain), Some(key)) => Some(listener::load_certificate(
             chain,
             key,
-            CertificateRequirements::for_role("console", file, Some(config.url.host())),
+            CertificateRequirements::for_console(file, Some(config.url.host())),
             MinTlsVersion::Tls13,
         )?),
         (None, None) if listen.ip().is_loopback() => None,

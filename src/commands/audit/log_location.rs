@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use audit::VerifierKey;
 use base::Result;
 use base::error::usage;
-use cli_support::{Instance, InstanceArgs, InstanceKind};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 
 use super::input_files;
@@ -34,7 +34,7 @@ impl LogLocationArgs {
             Some(named) => named.clone(),
             None => self
                 .dta()?
-                .path_setting("authority", "state_dir")?
+                .path_setting(ServerRole::Authority, "state_dir")?
                 .join(AUDIT_DIR),
         };
         input_files::ensure_log_and_shards(&directory, shards)?;
@@ -56,7 +56,10 @@ impl LogLocationArgs {
     /// The D-TA on this machine, for a command line without `--log`.
     pub(super) fn dta(&self) -> Result<Instance> {
         self.instance.find(InstanceKind::Dta).map_err(|error| {
-            if Instance::all(&self.instance.root).is_empty() {
+            if Instance::all(&self.instance.root)
+                .unwrap_or_default()
+                .is_empty()
+            {
                 return error.remedy_is(
                     "specify a copy of the log with --log, and its verifier key with --vkey",
                 );

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use audit::{AuditLog, LogOptions, OpenLogError, OperatorIdentity};
 use base::{Error, ExitKind, Result};
+use cli_support::ServerRole;
 use cli_support::output::{is_json, print_json};
 use serde_json::json;
 use server_support::file_ownership::refuse_root_in;
@@ -27,7 +28,10 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
     refuse_root_in(&log)?;
     let anchor = match args.anchor {
         Some(named) => named,
-        None => args.log.dta()?.path_setting("authority", "anchor_dir")?,
+        None => args
+            .log
+            .dta()?
+            .path_setting(ServerRole::Authority, "anchor_dir")?,
     };
 
     let options = LogOptions {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::usage;
 use cli_support::output::{self};
-use cli_support::{InstanceArgs, InstanceKind};
+use cli_support::{InstanceArgs, InstanceKind, ServerRole};
 use login_server::verifier::Config;
 pub(crate) use login_server::verifier::call_verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
@@ -66,7 +66,7 @@ impl VerifierArgs {
             None => Ok(self
                 .instance
                 .find(InstanceKind::Login)?
-                .config_file("verifier")),
+                .config_file(ServerRole::Verifier)),
             // The parser misses this conflict if a subcommand stands between the flags.
             Some(_) if self.instance.is_given() => {
                 Err(usage("--config cannot be used with --instance or --root"))

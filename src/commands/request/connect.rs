@@ -5,7 +5,7 @@ use std::sync::{Arc, Once};
 
 use base::Result;
 use base::error::error_chain;
-use cli_support::{Instance, terminal_io};
+use cli_support::{Instance, ServerRole, terminal_io};
 use client::{Client, Config, RequestRecord, RequestRecordFiles, RequestRecordStore, failure};
 use login_server::verifier::CommandRequestRecorder;
 
@@ -41,10 +41,12 @@ pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
 
 /// The login on this machine whose signing key that `customer.toml` is taken to use.
 pub(super) fn find_local_login(customer: &Path) -> Option<CommandRequestRecorder> {
-    let installed = Instance::all(Path::new("/")).into_iter();
+    let installed = Instance::all(Path::new("/"))
+        .unwrap_or_default()
+        .into_iter();
     let mut candidates = std::iter::once(customer.with_file_name("verifier.toml"))
         .chain(std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
-        .chain(installed.map(|instance| instance.config_file("verifier")));
+        .chain(installed.map(|instance| instance.config_file(ServerRole::Verifier)));
     candidates.find_map(|path| CommandRequestRecorder::for_customer(&path, customer))
 }
 

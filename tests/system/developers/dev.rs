@@ -72,7 +72,7 @@ impl DeveloperDirectory {
     /// The running processes whose command line names a path below this one, as that of each server does.
     fn processes(&self, below: &str) -> Vec<PathBuf> {
         let path = self.path(below).display().to_string();
-        let mut all = entries(Path::new("/proc"));
+        let mut all = entries(Path::new("/proc")).unwrap();
         all.retain(|one| {
             fs::read_to_string(one.join("cmdline")).is_ok_and(|line| line.contains(&path))
         });
@@ -82,8 +82,8 @@ impl DeveloperDirectory {
     fn leftovers(&self) -> Vec<PathBuf> {
         [
             self.processes(""),
-            entries(&self.path("tmp")),
-            entries(&self.path("home")),
+            entries(&self.path("tmp")).unwrap(),
+            entries(&self.path("home")).unwrap(),
         ]
         .concat()
     }
@@ -408,7 +408,7 @@ fn a_temporary_directory_may_be_deep_or_oddly_named() {
 
         let mut command = fixture.script(r#"dta status >&2; printf %s "$DTA_DEV_DIR""#);
         let directory = finish(command.env("TMPDIR", &tmp)).ok();
-        assert!(!Path::new(&directory).exists() && entries(&tmp).is_empty());
+        assert!(!Path::new(&directory).exists() && entries(&tmp).unwrap().is_empty());
     }
 }
 

@@ -399,7 +399,7 @@ fn a_reload_takes_no_faulty_certificate_and_a_renewal_none_from_an_unnamed_ca() 
             let path = folders.next().unwrap().path().join("both.pem");
             fs::write(&path, made.pem + &made.key_pem).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-            let callers = CertificateRequirements::for_role("proxy", &path, None);
+            let callers = CertificateRequirements::for_public_server(&path, None);
             fs::write(&callers.ca_file, &named.pem).unwrap();
 
             let files = ["tls_cert", "tls_key"].map(|key| PemFileSetting { key, path: &path });

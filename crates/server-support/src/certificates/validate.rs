@@ -32,16 +32,19 @@ pub struct CertificateRequirements {
 }
 
 impl CertificateRequirements {
-    /// The requirements for the process that has this configuration file.
-    pub fn for_role(role: &str, config: &Path, host: Option<String>) -> Self {
-        let name = if role == "console" {
-            CONSOLE_CA_FILE
-        } else {
-            CA_FILE
-        };
+    /// The requirements for the proxy or the portal that has this configuration file.
+    pub fn for_public_server(config: &Path, host: Option<String>) -> Self {
         Self {
             host,
-            ca_file: config.with_file_name(name),
+            ca_file: config.with_file_name(CA_FILE),
+        }
+    }
+
+    /// The requirements for the console that has this configuration file. The console may have a CA of its own.
+    pub fn for_console(config: &Path, host: Option<String>) -> Self {
+        Self {
+            host,
+            ca_file: config.with_file_name(CONSOLE_CA_FILE),
         }
     }
 

@@ -126,7 +126,7 @@ fn keys_from_another_machine_are_checked_and_then_need_consent() {
          issuer",
         machine.address
     );
-    machine.edit(login.config_file("verifier"), "issuer", &settings);
+    machine.edit(login.config_file(ServerRole::Verifier), "issuer", &settings);
     machine.assert_refuses(ASKS_FOR_CONSENT, take);
 }
 

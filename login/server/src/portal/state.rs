@@ -75,7 +75,7 @@ impl PortalSettings {
                 listener::load_certificate(
                     chain,
                     key,
-                    CertificateRequirements::for_role("portal", file, host),
+                    CertificateRequirements::for_public_server(file, host),
                     config.oldest_tls(),
                 )
             })

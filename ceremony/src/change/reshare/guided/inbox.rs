@@ -101,6 +101,7 @@ pub(super) fn used_by(transcript: &ReshareTranscript) -> Vec<PathBuf> {
 fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
     let mut names = Vec::from_iter(
         entries(Path::new("."))
+            .unwrap_or_default()
             .iter()
             .filter_map(|file| plain_name(file)),
     );
