@@ -3,10 +3,14 @@
 //! It terminates TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. It stores no
 //! secret but its TLS key, though every code and token passes through it. So it logs neither request URLs nor bodies.
 
+mod admission;
 mod config;
+mod forwarding;
 mod handler;
 pub mod page_assets;
+mod page_replies;
 mod rate_limit;
+mod rewriting;
 mod state;
 mod upstream;
 
