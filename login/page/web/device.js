@@ -29,7 +29,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
 
 const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
 /** The time limit of a call, in milliseconds. The portal gives up on its verifier after 30 seconds. */
-export const ANSWER_WITHIN = 40_000;
+const ANSWER_WITHIN = 40_000;
 /**
  * The refusals of `finish` that are the verifier's verdict. After any other failure, the try may have counted. That
  * includes `expired`, which a browser gets when it repeats a request whose connection has broken.
@@ -239,10 +239,29 @@ export async function fallBack({ previous }) {
 /** The permits that have been fetched, so that no login waits for one after the PIN. @type {WeakMap<Local, Permit>} */
 const permits = new WeakMap();
 
+/** The calls that `prefetchPermit` has begun, by the device's identity. @type {Map<string, Promise<Permit>>} */
+const prefetched = new Map();
+
+/** If this browser has only one device, begins the next `fetchPermit` for it now. */
+export async function prefetchPermit() {
+  const all = await locals().catch(() => []);
+  if (all.length !== 1) return;
+
+  const permit = call('permit', all[0].device);
+  prefetched.set(all[0].identity, permit);
+  // Nobody may ever wait for it.
+  permit.catch(() => {});
+}
+
+/** A later view must not take an old answer for the verifier's word. */
+export const dropPrefetchedPermit = () => prefetched.clear();
+
 /** Fetches today's permit for the device's next logins. The verifier refuses a device that has ended. @param {Local} local */
 export async function fetchPermit(local) {
+  const begun = prefetched.get(local.identity);
+  prefetched.delete(local.identity);
   /** @type {Permit} */
-  const permit = await call('permit', local.device);
+  const permit = await (begun ?? call('permit', local.device));
   permits.set(local, permit);
   return permit;
 }
@@ -308,21 +327,22 @@ export async function sign(local, claims) {
   return `${signed}.${base64(new Uint8Array(await signText(local, signed)))}`;
 }
 
+/** Fetches a file that the browser may cache. @param {string} path @param {string} [integrity] The hash that it must have. */
+export function fetchChecked(path, integrity) {
+  const options = { integrity, signal: AbortSignal.timeout(ANSWER_WITHIN) };
+  // A copy in the cache that has another hash is of another release, or forged.
+  return fetch(path, options)
+    .catch(() => fetch(path, { ...options, cache: 'reload' }))
+    .catch((error) => Promise.reject(options.signal.aborted ? new Refusal('no-answer') : error));
+}
+
 /** @type {WebAssembly.Module | undefined} */
 let compiled;
 
 /** Fetches the library, which must have the hash that the page names. */
 export async function prepare() {
   if (!crypto.subtle || !self.WebAssembly) throw new Refusal('browser');
-  const integrity = document.documentElement.dataset.library;
-  // A copy in the cache that has another hash is of another release, or forged.
-  const library = () => {
-    const options = { integrity, signal: AbortSignal.timeout(ANSWER_WITHIN) };
-    return fetch('/page.wasm', options)
-      .catch(() => fetch('/page.wasm', { ...options, cache: 'reload' }))
-      .catch((error) => Promise.reject(options.signal.aborted ? new Refusal('no-answer') : error));
-  };
-  compiled ??= await WebAssembly.compileStreaming(library());
+  compiled ??= await WebAssembly.compileStreaming(fetchChecked('/page.wasm', document.documentElement.dataset.library));
   return compiled;
 }
 

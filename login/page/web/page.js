@@ -3,6 +3,7 @@ import {
   Refusal,
   call,
   callAs,
+  dropPrefetchedPermit,
   enrol,
   fallBack,
   fetchPermit,
@@ -16,6 +17,7 @@ import {
   needsRenewal,
   newLock,
   offeredLocals,
+  prefetchPermit,
   prepare,
   rememberLabel,
   sign,
@@ -120,6 +122,11 @@ async function start() {
   if (code === 'stale-request' && wish().has('request'))
     return location.replace(new URL(`.${location.hash}`, import.meta.url));
 
+  // The library and a sign-in's permit come beside the context too, which saves a slow link a round trip.
+  const library = prepare();
+  library.catch(() => {});
+  if (!code && wish().has('request')) void prefetchPermit();
+
   const failure = code ? new Refusal(code) : await refresh().catch((error) => error);
   // A refusal is shown with the site's look and texts too, if the verifier answers.
   if (failure) {
@@ -131,7 +138,7 @@ async function start() {
   brand(context);
   try {
     if (failure) throw failure;
-    await Promise.all([prepare(), firstView()]);
+    await Promise.all([library, firstView()]);
   } catch (error) {
     if (error instanceof Refusal && error.back) return expired(error.back);
     show(
@@ -140,6 +147,8 @@ async function start() {
       button(t('problem.again'), () => location.reload()),
       button(t('problem.home'), () => location.assign(new URL('.', import.meta.url)), 'quiet'),
     );
+  } finally {
+    dropPrefetchedPermit();
   }
 }
 

@@ -1,10 +1,12 @@
 // Words and building blocks. Everything becomes a text node, so a name is never parsed as markup.
-import { ANSWER_WITHIN, Refusal } from './device.js';
+import { Refusal, fetchChecked } from './device.js';
 
 /** @typedef {Node | string | false | null | undefined} Part */
 
 const root = document.documentElement;
 const BUILT_IN = (root.dataset.languages ?? '').split(' ');
+/** The hash of each built-in language's texts, in the same order. */
+const WORD_HASHES = (root.dataset.words ?? '').split(' ');
 const RIGHT_TO_LEFT = ['ar', 'fa', 'he', 'ur'];
 /** How often the page looks whether a code on the screen still works, in milliseconds. */
 const LOOK_EVERY = 2_000;
@@ -25,8 +27,8 @@ export function fetchWords(wishes) {
   const language = firstAmong(wishes, BUILT_IN);
   let texts = fetched.get(language);
   if (!texts) {
-    const signal = AbortSignal.timeout(ANSWER_WITHIN);
-    texts = fetch(new URL(`words/${language}.json`, import.meta.url), { signal }).then((reply) => reply.json());
+    const hash = WORD_HASHES[BUILT_IN.indexOf(language)];
+    texts = fetchChecked(`/words/${language}.json`, hash).then((reply) => reply.json());
     fetched.set(language, texts);
     // After a failure, the next caller tries again.
     texts.catch(() => fetched.delete(language));

@@ -61,6 +61,11 @@ fn wherever_an_enrolment_or_a_change_of_pin_is_cut_the_page_names_a_pin_that_wor
 }
 
 #[test]
+fn the_page_needs_35_kb_for_a_sign_in_and_125_kb_for_a_first_visit() {
+    in_a_browser(&LoginInstance::start(), "weight");
+}
+
+#[test]
 fn the_page_ends_a_stolen_device_in_one_act_and_keeps_two_people_apart() {
     in_a_browser(&LoginInstance::start(), "theft");
 }

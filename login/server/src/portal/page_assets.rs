@@ -15,24 +15,35 @@ pub(super) const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 /// A service worker that removes itself.
 pub(super) const SELF_REMOVING_WORKER: &str = include_str!("../../../page/web/cure.js");
 const PAGE_WASM: &[u8] = include_bytes!("../../../page/dist/page.wasm");
+/// Each file in Brotli, by its path, from `build.rs`.
+const COMPRESSED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/compressed.rs"));
 
 pub struct PageAsset {
     pub(super) media_type: &'static str,
     pub content: Bytes,
-    pub(super) etag: String,
+    pub(super) compressed: &'static [u8],
+    /// Set if a browser may cache the file. It is weak, because it stands for both encodings.
+    pub(super) etag: Option<String>,
 }
 
 /// What the page loads, by path. Each is also served under every epoch.
 pub static PAGE_ASSETS: LazyLock<BTreeMap<String, PageAsset>> = LazyLock::new(|| {
     let mut files = BTreeMap::new();
     let mut add = |path: &str, media_type, content: Bytes| {
-        let tag = format!("\"{}\"", base::sha256(&content));
+        let compressed = COMPRESSED.iter().find(|(own, _)| *own == path);
+        let (_, compressed) = *compressed.expect("build.rs compresses each file of the page");
+
+        // The page checks the hashes of these itself, and fetches them again if they differ. A forged script under the
+        // real ETag would stay cached for ever.
+        let may_be_cached = path == "/page.wasm" || path.starts_with("/words/");
+        let etag = may_be_cached.then(|| format!("W/\"{}\"", base::sha256(&content)));
         files.insert(
             path.to_owned(),
             PageAsset {
                 media_type,
                 content,
-                etag: tag,
+                compressed,
+                etag,
             },
         );
     };
@@ -86,12 +97,12 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
         page.replace(&format!("{{{path}}}"), &format!("sha256-{hash}"))
     };
 
+    let word_files = LANGUAGES.map(|(language, _)| format!("{{/words/{language}.json}}"));
+    let page =
+        include_str!("../../../page/web/index.html").replace("{words}", &word_files.join(" "));
     PAGE_ASSETS
         .iter()
-        .fold(
-            include_str!("../../../page/web/index.html").to_owned(),
-            with_integrity,
-        )
+        .fold(page, with_integrity)
         .replace(
             "{languages}",
             &LANGUAGES.map(|(language, _)| language).join(" "),

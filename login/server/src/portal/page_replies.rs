@@ -1,6 +1,10 @@
 //! Serves the PIN page and its files.
+//!
+//! Only those files are compressed. They are public and constant, whereas the length of a compressed reply with a secret
+//! could give the secret away.
 
-use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
+use bytes::Bytes;
+use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, ETAG, IF_NONE_MATCH, VARY};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method};
 use http_body_util::Full;
@@ -22,7 +26,7 @@ pub(super) fn asset_reply(head: &Parts) -> Result<BufferedResponse, LoginRefusal
         return Ok(page_reply(200, ""));
     }
     let file = PAGE_ASSETS.get(path).ok_or(LoginRefusal::NotFound)?;
-    Ok(file_reply(file, head))
+    Ok(with_header(file_reply(file, head), VARY, "accept-encoding"))
 }
 
 /// Each reply names its scripts by a new path, so the browser has nothing cached for them, whoever served it before.
@@ -44,27 +48,35 @@ pub(super) fn service_worker_reply() -> BufferedResponse {
     )
 }
 
-/// Only the library may be cached, since the page checks its hash. A forged script under the real ETag would stay
-/// cached for ever.
 fn file_reply(file: &PageAsset, head: &Parts) -> BufferedResponse {
-    let whole =
-        reply(200, file.media_type, Vec::new(), None).map(|_| Full::new(file.content.clone()));
-    if file.media_type != "application/wasm" {
-        return whole;
-    }
-
-    let is_known = head
-        .headers
-        .get(IF_NONE_MATCH)
-        .is_some_and(|tag| *tag == file.etag);
-    let mut answer = if is_known {
-        reply(304, file.media_type, Vec::new(), None)
-    } else {
-        whole
+    let Some(etag) = &file.etag else {
+        return whole_file(file, head);
     };
 
-    answer
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    with_header(answer, ETAG, &file.etag)
+    let known = head.headers.get(IF_NONE_MATCH);
+    let mut answer = if known.is_some_and(|tag| tag == etag) {
+        reply(304, file.media_type, Vec::new(), None)
+    } else {
+        whole_file(file, head)
+    };
+    let headers = answer.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    with_header(answer, ETAG, etag)
+}
+
+fn whole_file(file: &PageAsset, head: &Parts) -> BufferedResponse {
+    let empty = reply(200, file.media_type, Vec::new(), None);
+    if accepts_brotli(head) {
+        with_header(empty, CONTENT_ENCODING, "br")
+            .map(|_| Full::new(Bytes::from_static(file.compressed)))
+    } else {
+        empty.map(|_| Full::new(file.content.clone()))
+    }
+}
+
+/// No browser gives `br` a weight, and a weight may be a refusal. So a client that gives one gets the plain file.
+fn accepts_brotli(head: &Parts) -> bool {
+    let field = head.headers.get(ACCEPT_ENCODING);
+    let codings = field.and_then(|field| field.to_str().ok());
+    codings.is_some_and(|codings| codings.split(',').any(|coding| coding.trim() == "br"))
 }
