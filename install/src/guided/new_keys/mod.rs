@@ -1,0 +1,432 @@
+//! `dta login change` with answers to `dta login request --new-keys`: the login becomes a new customer of its D-TAs.
+//!
+//! No customer gains a signing key, so no approver or holder is needed. The old master key stays only to check the PINs
+//! of devices that have not moved yet. Each step looks at what exists, so the command can be stopped and run again.
+//!
+//! This file puts the steps in order.
+
+mod checks;
+mod key_set_builder;
+mod other_machine;
+mod screens;
+
+use base::error::{conflict, failed};
+use base::files::{self, FileVisibility, low_level};
+use base::{Hash, Result};
+use cli_support::confirmation::{Question, confirm};
+use cli_support::instance_files::create_error;
+use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::{Instance, InstanceKind, ServerRole};
+use client::{Client, DtaSelection, failure};
+use login::dta_logs::DtaLogFindings;
+use login::{MINUTE, Seconds};
+use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
+use login_server::verifier::operator::LoginOperatorRequest;
+use login_server::verifier::{Config, VerifierStatus, call_verifier, now};
+use server_support::process::run_blocking;
+use wire::api::CustomerStatus;
+
+use self::checks::{CheckedKeyChange, check_key_change};
+use self::key_set_builder::KeySetBuilder;
+pub(super) use self::other_machine::take_from;
+use self::screens::{print_consequences, print_next_steps, print_summary};
+use super::answers::{self, ReceivedAnswer};
+use super::change::{LoginChangeArgs, MembershipChange};
+use super::key_change_record::{
+    ConfirmedKeyChange, KeyChangeRecord, PENDING_KEY_FILE, UnsuspendedCustomer,
+};
+use super::suspect_devices::{self, BreakInCleanup, SuspectDevices};
+use crate::backup::{self, recovery_key};
+use crate::login_selector::REQUEST_FILE;
+use crate::registration::RegistrationAnswer;
+use crate::setup::key_set::{self, OLD_KEYS_FILE};
+use crate::steps::{self, print_heading};
+
+const REQUEST_COMMAND: &str = "dta login request --new-keys";
+const DAYS_TO_MOVE: u32 = 30;
+const DAYS_TO_MOVE_AFTER_THEFT: u32 = 14;
+const MAX_CLOCK_SKEW: Seconds = 5 * MINUTE;
+const STEPS: usize = 4;
+
+/// The change of keys that this command begins, resumes or repeats. `None` if it is an ordinary change of D-TAs.
+pub(super) fn find_key_change(
+    instance: &Instance,
+    args: &LoginChangeArgs,
+) -> Result<Option<KeyChangeRecord>> {
+    let Some(key_change) = KeyChangeRecord::read(instance)? else {
+        return Ok(None);
+    };
+    let (command, answers_request) = hash_command(args, &key_change)?;
+
+    let is_meant = match &key_change.agreed {
+        Some(agreed) if key_change.is_in_force(instance) => {
+            let is_bare =
+                args.answers.is_empty() && args.remove.is_empty() && args.threshold.is_none();
+            let is_repeated = command == agreed.command;
+            if !agreed.is_finished && !is_bare && !is_repeated {
+                return Err(conflict("the last key rotation is not finished").remedy_is(
+                    "finish it with `dta login change`, and then run this command again",
+                ));
+            }
+
+            // The answers may be long gone when the time of a theft comes out.
+            let names_the_theft = is_bare && args.since.is_some();
+            is_repeated || names_the_theft || !agreed.is_finished
+        }
+        _ => answers_request,
+    };
+    Ok(is_meant.then_some(key_change))
+}
+
+/// A hash of what the command asks for, and whether one of its answers is to the request for new keys.
+fn hash_command(args: &LoginChangeArgs, key_change: &KeyChangeRecord) -> Result<(Hash, bool)> {
+    let answers = args
+        .answers
+        .iter()
+        .map(|file| steps::read_armoured(file, RegistrationAnswer::from_armour));
+    let answers = answers.collect::<Result<Vec<_>>>()?;
+    let answers_request = answers
+        .iter()
+        .any(|one| one.request == key_change.request.hash());
+
+    let mut hashes = Vec::from_iter(answers.iter().map(|one| one.hash().to_string()));
+    hashes.sort();
+    let command = serde_json::json!([hashes, args.remove, args.threshold]).to_string();
+    Ok((base::sha256(command.as_bytes()), answers_request))
+}
+
+pub(super) fn change(
+    instance: &Instance,
+    mut key_change: KeyChangeRecord,
+    args: &LoginChangeArgs,
+) -> Result {
+    let mut agreed = match key_change.agreed.clone() {
+        Some(agreed) if key_change.is_in_force(instance) => agreed,
+        _ => switch_keys(instance, &mut key_change, args)?,
+    };
+    key_set::finalise(instance)?;
+
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
+    if args.stolen && !was_stolen {
+        return Err(conflict(
+            "these keys are in effect already, so --stolen can no longer be applied",
+        )
+        .remedy_is(format!("request new keys with `{REQUEST_COMMAND}`")));
+    }
+
+    // The operator may learn after the first run that the theft was earlier.
+    let is_settled = agreed
+        .stolen_since
+        .is_some_and(|known| args.since.is_none_or(|since| since == known));
+    if was_stolen && !is_settled {
+        revoke_after_the_change(&config, &mut agreed, args)?;
+        key_change.agreed = Some(agreed.clone());
+        key_change.save(instance)?;
+    }
+
+    print_heading(3, STEPS, "the database");
+    // After the change, the login may have asked for more days of permits.
+    if !agreed.is_finished {
+        let request = key_change.request.to_armour();
+        files::replace(
+            &instance.etc(REQUEST_FILE),
+            request.as_bytes(),
+            FileVisibility::Public,
+        )?;
+    }
+    low_level::remove_if_exists(&instance.etc(PENDING_KEY_FILE))
+        .map_err(create_error(&instance.etc(PENDING_KEY_FILE)))?;
+
+    reload_and_wait(instance, &config)?;
+    if let Some(suspects) = agreed.suspects(&config) {
+        suspects.revoke()?;
+        suspects.report()?;
+    }
+
+    if instance.etc(OLD_KEYS_FILE).exists() {
+        // Without the old keys, the login cannot see who else uses them.
+        let unwatched = agreed.to_suspend.iter().map(UnsuspendedCustomer::name);
+        call_verifier::<()>(
+            &config,
+            &LoginOperatorRequest::AwaitSuspension(unwatched.collect()),
+        )?;
+
+        // Earlier copies of the database open only with the old keys.
+        backup::create_and_try_copy(instance, InstanceKind::Login)?;
+        key_set::delete_old(instance)?;
+        terminal_io::print_line("The old private keys were deleted. They remain in that backup.");
+    }
+
+    call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
+    let in_use = key_change.request.signing_key()?.keyid();
+    acknowledge_alarm(&config, &in_use, was_stolen && !agreed.is_finished, &agreed)?;
+
+    print_heading(4, STEPS, "the backup");
+    let change = MembershipChange::new(instance, args.no_wait)?;
+    if let Some(threshold) = agreed.threshold.filter(|_| !agreed.is_finished) {
+        if change.load_pins()?.together.group().is_none() {
+            // The split may wait for holders for days.
+            backup::create_and_try_copy(instance, InstanceKind::Login)?;
+            print_next_steps(&config, &agreed)?;
+            change.split(&[], &[], threshold)?;
+        }
+        change.activate()?;
+        change.finish()?;
+    }
+
+    agreed.is_finished = true;
+    key_change.agreed = Some(agreed.clone());
+    key_change.save(instance)?;
+
+    if !backup::is_current(instance, InstanceKind::Login) {
+        backup::create_and_try_copy(instance, InstanceKind::Login)?;
+    }
+    print_summary(instance, &config, &agreed)?;
+    change.ensure_off_site_backup()
+}
+
+/// Takes a new time for the theft once the new keys are in effect, and cleans up until the time of their change.
+fn revoke_after_the_change(
+    config: &Config,
+    agreed: &mut ConfirmedKeyChange,
+    args: &LoginChangeArgs,
+) -> Result {
+    call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
+    terminal_io::mirror_until_prompt(!args.yes);
+    let suspects = SuspectDevices {
+        config,
+        since: suspect_devices::ask_theft_time(args)?,
+        has_new_keys: true,
+    };
+    let cleanup = BreakInCleanup::new(args, &suspects, agreed.agreed_at);
+
+    suspects.preview()?;
+    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
+    confirm(
+        args.yes,
+        Question::RevokeSuspectDevices,
+        "nothing more was revoked",
+    )?;
+
+    agreed.stolen_since = Some(suspects.since);
+    cleanup.iter().try_for_each(BreakInCleanup::run)
+}
+
+/// Checks the answers, asks the operator, and writes the new keys into the instance's files.
+fn switch_keys(
+    instance: &Instance,
+    key_change: &mut KeyChangeRecord,
+    args: &LoginChangeArgs,
+) -> Result<ConfirmedKeyChange> {
+    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let status: VerifierStatus = call_verifier(&config, &LoginOperatorRequest::Status)?;
+    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
+    let CheckedKeyChange {
+        key,
+        is_stolen,
+        threshold,
+        recovery_key,
+    } = check_key_change(
+        instance, key_change, args, &config, &status, &pinned, &answers,
+    )?;
+
+    terminal_io::mirror_until_prompt(!args.yes);
+    print_heading(1, STEPS, "the D-TAs");
+    answers.iter().for_each(ReceivedAnswer::print);
+    for name in &args.remove {
+        terminal_io::print_line(&format!("{name} will be removed."));
+    }
+    print_consequences(&config, &status, is_stolen, threshold);
+    print_wrapped("note: ", &key_change.key_age_note(instance));
+
+    let stolen_since = is_stolen
+        .then(|| suspect_devices::ask_theft_time(args))
+        .transpose()?;
+    let suspects = stolen_since.map(|since| SuspectDevices {
+        config: &config,
+        since,
+        has_new_keys: false,
+    });
+    let cleanup = suspects
+        .as_ref()
+        .and_then(|suspects| BreakInCleanup::new(args, suspects, None));
+    suspects.iter().try_for_each(SuspectDevices::preview)?;
+    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
+    confirm(
+        args.yes,
+        Question::ReplaceKeys,
+        "nothing was changed; if the fingerprints differ, ask that operator to resend the answer file",
+    )?;
+
+    print_heading(2, STEPS, "the new keys");
+    // Whoever has copied the key while it waited may have used it since the D-TAs accepted it.
+    let expect_key = LoginOperatorRequest::ExpectKey {
+        keyid: key.verifying_key().keyid(),
+        made: key_change.made - MAX_CLOCK_SKEW,
+    };
+    call_verifier::<()>(&config, &expect_key)?;
+
+    let keys = KeySetBuilder {
+        instance,
+        config: &config,
+        number: key_change.number,
+    };
+    let keys = keys.build(key, &pinned, &answers, is_stolen)?;
+
+    let mut to_suspend = find_unsuspended(pinned, &answers)?;
+    if let Some(miracl) = config
+        .stock_customer
+        .as_ref()
+        .filter(|_| is_stolen && config.stock_clients)
+    {
+        let miracl = client::Config::load(miracl).map_err(failure::from_config_error)?;
+        to_suspend.extend(find_unsuspended(miracl, &answers)?);
+    }
+
+    let agreed = ConfirmedKeyChange {
+        command: hash_command(args, key_change)?.0,
+        threshold,
+        to_suspend,
+        stolen_since,
+        agreed_at: Some(now()),
+        is_finished: false,
+    };
+    key_change.agreed = Some(agreed.clone());
+    key_change.save(instance)?;
+
+    // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
+    cleanup.iter().try_for_each(BreakInCleanup::run)?;
+    suspects.iter().try_for_each(SuspectDevices::revoke)?;
+
+    // A timer may back the new keys up as soon as they are here.
+    if let Some(file) = recovery_key {
+        recovery_key::configure(instance, &file)?;
+    }
+    keys.install(instance)?;
+    terminal_io::print_line(&format!(
+        "{} now lists the new keys.",
+        instance.config_file(ServerRole::Verifier).display()
+    ));
+    Ok(agreed)
+}
+
+fn days_to_move(is_stolen: bool) -> u32 {
+    if is_stolen {
+        DAYS_TO_MOVE_AFTER_THEFT
+    } else {
+        DAYS_TO_MOVE
+    }
+}
+
+/// The D-TAs of `old` that do not say that they have suspended it, each with the customer's name there. Only those that
+/// have answered the request are asked, since the others may be gone.
+fn find_unsuspended(
+    mut old: client::Config,
+    answers: &[ReceivedAnswer],
+) -> Result<Vec<UnsuspendedCustomer>> {
+    let dtas = old.dtas.clone();
+    let scratch = tempfile::tempdir().map_err(failed)?;
+    old.seen_dir = scratch.path().to_owned();
+    let client = Client::new(old).map_err(failure::from_client_error)?;
+
+    let mut serving = Vec::new();
+    for dta in dtas {
+        let mut account = None;
+        if answers.iter().any(|one| one.dta.authority == dta.authority) {
+            let replies = run_blocking(client.authorities(DtaSelection::One(&dta.name)))?;
+            account = replies
+                .ok()
+                .and_then(|mut replies| replies.pop()?.1.customer);
+        }
+
+        if account
+            .as_ref()
+            .is_none_or(|it| it.status != CustomerStatus::Suspended)
+        {
+            let was_served = account.is_some();
+            let customer = dta.customer.or(account.map(|it| it.id));
+            serving.push(UnsuspendedCustomer {
+                dta: dta.name,
+                customer: customer.unwrap_or_else(|| "NAME".to_owned()),
+                was_served,
+            });
+        }
+    }
+    Ok(serving)
+}
+
+/// Reloads the verifier, and returns once the database is sealed under the new keys and people can log in.
+fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
+    call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
+
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
+    let keeps_out = status.health.reason.as_deref() == Some(OTHER_KEY_REASON);
+    if keeps_out && status.cluster.is_some_and(|cluster| !cluster.agrees()) {
+        return Err(conflict("the login service's other machines still have the old keys, and only those machines serve requests").remedy_is(format!(
+            "copy {} to each machine, and run `dta login change --from COPY` there. Then run the same command here again",
+            instance.config_dir().display()
+        )));
+    }
+
+    if !steps::wait_until(|| steps::is_login_ready(instance)) {
+        return Err(steps::login_not_ready_error(instance));
+    }
+    terminal_io::print_line("The database now uses the new keys, and users can sign in.");
+    Ok(())
+}
+
+/// Acknowledges what was done with the old keys, if this change resolves that alarm.
+fn acknowledge_alarm(
+    config: &Config,
+    in_use: &str,
+    answers_a_theft: bool,
+    agreed: &ConfirmedKeyChange,
+) -> Result {
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
+    let findings = status.logs.unwrap_or_default().findings;
+
+    if may_acknowledge(&findings, in_use, answers_a_theft, agreed)? {
+        call_verifier::<VerifierStatus>(
+            config,
+            &LoginOperatorRequest::Acknowledge(findings.found),
+        )?;
+        // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
+        call_verifier::<()>(
+            config,
+            &LoginOperatorRequest::AwaitSuspension(findings.unsuspended),
+        )?;
+        terminal_io::print_line("The alarm about the old signing key is acknowledged.");
+    }
+    Ok(())
+}
+
+/// Whether a change that `answers_a_theft` has an alarm to acknowledge. An alarm about the key `in_use` stays, and so does
+/// one about keys that a D-TA is known to serve.
+fn may_acknowledge(
+    findings: &DtaLogFindings,
+    in_use: &str,
+    answers_a_theft: bool,
+    agreed: &ConfirmedKeyChange,
+) -> Result<bool> {
+    let is_open = findings.unacknowledged() > 0;
+
+    if is_open && !answers_a_theft || findings.unknown.iter().any(|one| one.keyid == in_use) {
+        return Err(conflict(
+            "there is an unacknowledged alarm that this key rotation does not resolve",
+        )
+        .remedy_is(format!(
+            "find out how the keys were leaked, and request new keys with `{REQUEST_COMMAND}`"
+        )));
+    }
+
+    let mut old = agreed.to_suspend.iter();
+    let is_served = old.any(|one| one.was_served && findings.unsuspended.contains(&one.name()));
+    Ok(answers_a_theft && !is_served && (is_open || findings.cannot_tell_at.is_some()))
+}
+
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
