@@ -79,10 +79,8 @@ groups:
           remedy: "Run dta status, and read the journal of dta-hsm. Leave the authority running."
 
       - alert: DtaDegraded
-        # A rollback has its own alert. The second line is for authorities of earlier releases.
-        expr: >-
-          dta_degraded{condition!="rolled-back"} == 1
-          or label_replace(dta_hsm_up{duty="spare"} == 0 unless on (instance) dta_degraded, "condition", "spare-hsm-not-ready", "", "")
+        # A rollback has its own alert.
+        expr: dta_degraded{condition!="rolled-back"} == 1
         for: 5m
         labels: {severity: '{{ if eq $labels.level "fail" }}page{{ else }}ticket{{ end }}'}
         annotations:
@@ -97,10 +95,7 @@ groups:
           remedy: "Run dta doctor, and renew it with dta certificate install."
 
       - alert: DtaCertificateEnding
-        # The second line is for processes of earlier releases.
-        expr: >-
-          dta_certificate_left_seconds < dta_certificate_warning_seconds
-          or (dta_certificate_left_seconds < 14 * 86400 unless dta_certificate_warning_seconds)
+        expr: dta_certificate_left_seconds < dta_certificate_warning_seconds
         labels: {severity: ticket}
         annotations:
           summary: "A certificate or one of its issuers expires soon, and its renewal is late."

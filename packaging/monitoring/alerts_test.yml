@@ -16,6 +16,7 @@ tests:
       - {series: 'dta_degraded{condition="state-damaged", level="fail"}', values: '_x40 1x80'}
       - {series: 'dta_certificate_valid', values: '1x39 0x80'}
       - {series: 'dta_certificate_left_seconds', values: '1296000x39 1123200x80'}
+      - {series: 'dta_certificate_warning_seconds', values: '1209600x119'}
       - {series: 'dta_reload_failed', values: '0x39 1x80'}
       - {series: 'dta_uptime_seconds', values: '0+60x100 5 65 5 65 5+60x20'}
       - {series: 'dta_log_lines_lost_total', values: '0x39 1+1x80'}
@@ -98,9 +99,6 @@ tests:
       - {series: 'dta_degraded{condition="lasting", level="warn"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="rolled-back", level="fail"}', values: '1x10 stale'}
       - {series: 'dta_degraded{condition="brief", level="fail"}', values: '_x4 1x3 stale'}
-      - {series: 'dta_hsm_up{duty="spare", instance="earlier-release"}', values: '0x10 1x9'}
-      # The socket of a removed HSM is no spare, which only this release's authority knows.
-      - {series: 'dta_hsm_up{duty="spare", instance="healthy"}', values: '0x20'}
       - {series: 'dta_degraded{instance="healthy"}', values: '0x20'}
     promql_expr_test:
       - expr: count by (condition, level, severity) (ALERTS{alertname="DtaDegraded", alertstate="firing"})
@@ -108,7 +106,6 @@ tests:
         exp_samples:
           - {labels: '{condition="lasting", level="fail", severity="page"}', value: 1}
           - {labels: '{condition="lasting", level="warn", severity="ticket"}', value: 1}
-          - {labels: '{condition="spare-hsm-not-ready", severity="ticket"}', value: 1}
       - {expr: ALERTS, eval_time: 13m, exp_samples: []}
 
   # A group of 2 of 4 loses a member every 30 minutes. Only the third pages.
