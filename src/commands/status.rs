@@ -182,7 +182,7 @@ fn describe(report: &StatusReport) -> String {
         lines.push(("clock", clock_warning(seconds)));
     }
     for degraded in &report.degraded {
-        lines.push(("degraded", degraded.message.clone()));
+        lines.push(("degraded", degraded.message()));
     }
     lines.push(("version", report.version.clone()));
 
@@ -293,7 +293,7 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
             _ if spares.any(|spare| spare.state == HsmHealth::Unusable) => ExitKind::Hsm,
             AuthorityState::Unlocked => ExitKind::Refused,
         };
-        return failed(exit, &failure.message, &failure.remedy);
+        return failed(exit, &failure.message(), &failure.remedy);
     }
 
     match report.state {

@@ -266,16 +266,33 @@ impl MonitoredProcess for Tunnel {
             self.open_connections(),
         );
 
-        scrape.degraded(self.is_stale.load(Ordering::Relaxed).then(|| DegradedReport {
-            condition: "pass-stale".to_owned(),
-            level: DegradedLevel::Warn,
-            message: "the tunnel cannot read a new credential (pass), so it stops when its current one expires".to_owned(),
-            remedy: "the tunnel's log shows why; check the source that `pass` names".to_owned(),
-        }));
+        if self.is_stale.load(Ordering::Relaxed) {
+            scrape.degraded([TunnelCondition::PassStale.report()]);
+        }
         scrape.file_limit(self.needed_files());
         self.file.measure(scrape);
         scrape.register(&self.verifier.checks);
         self.metrics.measure(scrape);
+    }
+}
+
+/// A protection of the tunnel that has failed.
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+enum TunnelCondition {
+    PassStale,
+}
+
+impl TunnelCondition {
+    fn report(&self) -> DegradedReport {
+        match self {
+            Self::PassStale => DegradedReport::new(
+                self,
+                DegradedLevel::Warn,
+                "the tunnel cannot read a new credential (pass), so it stops when its current one expires",
+                "the tunnel's log shows why; check the source that `pass` names",
+            ),
+        }
     }
 }
 

@@ -1,19 +1,62 @@
 //! A degraded condition: a protection that has failed, although the process goes on serving.
 //!
-//! Every server reports its conditions in this form. The authority and the verifier each list their own in an enum.
-//! The status, the doctor and the metrics show whatever is reported, so they need no change for a new condition.
+//! Every server lists its own conditions in an enum, and reports them in this form. The status, the doctor, the console
+//! and the metrics show whatever is reported, also by a server of another release.
+
+use std::fmt::Display;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 /// One condition that holds right now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "DegradedReportJson", into = "DegradedReportJson")]
 pub struct DegradedReport {
     /// The machine-readable name, such as `state-damaged`. It is a metric's label, so it names nobody.
     pub condition: String,
     pub level: DegradedLevel,
-    /// What has failed, and what that puts at risk.
-    pub message: String,
+    /// What has failed, and what that puts at risk. A verifier's names no user and no path, so its help desk may see it.
+    pub summary: String,
+    /// The details, for the operator.
+    pub cause: Option<String>,
     pub remedy: String,
+}
+
+impl DegradedReport {
+    /// `kind` is a variant of the server's enum of conditions.
+    pub fn new(
+        kind: impl Into<&'static str>,
+        level: DegradedLevel,
+        summary: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            condition: kind.into().to_owned(),
+            level,
+            summary: summary.into(),
+            cause: None,
+            remedy: remedy.into(),
+        }
+    }
+
+    #[must_use]
+    pub fn because(mut self, cause: impl Display) -> Self {
+        self.cause = Some(cause.to_string());
+        self
+    }
+
+    /// The condition as a variant of `K`. `None` if it belongs to another enum, or to a later release.
+    pub fn kind<K: FromStr>(&self) -> Option<K> {
+        self.condition.parse().ok()
+    }
+
+    /// The summary with its cause.
+    pub fn message(&self) -> String {
+        match &self.cause {
+            Some(cause) => format!("{}: {cause}", self.summary),
+            None => self.summary.clone(),
+        }
+    }
 }
 
 /// How urgent a condition is. Neither level fails `/health`.
@@ -32,5 +75,80 @@ impl DegradedLevel {
             Self::Warn => "warn",
             Self::Fail => "fail",
         }
+    }
+}
+
+/// A report on a socket, and in the output of `--json`.
+#[derive(Serialize, Deserialize)]
+struct DegradedReportJson {
+    condition: String,
+    level: DegradedLevel,
+    message: String,
+    summary: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<String>,
+    remedy: String,
+}
+
+impl From<DegradedReport> for DegradedReportJson {
+    fn from(report: DegradedReport) -> Self {
+        Self {
+            message: report.message(),
+            condition: report.condition,
+            level: report.level,
+            summary: Some(report.summary),
+            cause: report.cause,
+            remedy: report.remedy,
+        }
+    }
+}
+
+impl From<DegradedReportJson> for DegradedReport {
+    fn from(json: DegradedReportJson) -> Self {
+        let (summary, cause) = match json.summary {
+            Some(summary) => (summary, json.cause),
+            // A server of release 0.9.0 sends only the message, which may name a path.
+            None => (json.condition.clone(), Some(json.message)),
+        };
+
+        Self {
+            condition: json.condition,
+            level: json.level,
+            summary,
+            cause,
+            remedy: json.remedy,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_report_is_sent_with_its_whole_message() {
+        let report = DegradedReport::new("any", DegradedLevel::Fail, "it has failed", "fix it")
+            .because("/a/path");
+
+        let sent = json!(report);
+        assert_eq!(
+            sent,
+            json!({
+                "condition": "any", "level": "fail", "message": "it has failed: /a/path",
+                "summary": "it has failed", "cause": "/a/path", "remedy": "fix it",
+            })
+        );
+        assert_eq!(DegradedReport::deserialize(sent).unwrap(), report);
+    }
+
+    #[test]
+    fn a_message_without_a_summary_becomes_the_cause() {
+        let sent = json!({ "condition": "any", "level": "warn", "message": "/a/path is lost", "remedy": "fix it" });
+
+        let report = DegradedReport::deserialize(sent).unwrap();
+        assert_eq!(report.summary, "any");
+        assert_eq!(report.message(), "any: /a/path is lost");
     }
 }

@@ -151,7 +151,6 @@ impl OperatorSocketArgs {
     pub fn status(&self) -> Result<StatusReport> {
         request(&self.path()?, OperatorOp::Status {}, STATUS_TIMEOUT)?
             .result
-            .map(StatusReport::with_implied_conditions)
             .map_err(problem_error)
     }
 

@@ -73,58 +73,70 @@ impl ConfigInEffect {
             return Vec::new();
         }
 
-        let path = self.path.display();
         let changed = load_table(&self.path)
             .ok()
             .map(|on_disk| changed_keys(&lock(&self.table), &on_disk));
         // A mistyped key must not get the advice to restart. The parser's message could quote a secret.
         let Some(changed) = changed.filter(|keys| keys.is_empty() || (self.is_valid)(&self.path))
         else {
-            return vec![report(
-                "config-unreadable",
-                format!(
-                    "the running server cannot read {path}, or would refuse it, so its next start would fail"
-                ),
-                "do not restart that server. Correct the file or its permissions; `dta doctor` names the mistake",
-            )];
+            return vec![ConfigCondition::Unreadable.report(&self.path)];
         };
 
         let (reloadable, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(|key| {
             self.reloadable_keys
                 .is_none_or(|keys| keys.contains(&key.as_str()))
         });
-        let mut conditions = Vec::new();
-        for (keys, condition, step, remedy) in [
-            (
-                reloadable,
-                "config-not-reloaded",
-                "reload",
-                "reload that server with `systemctl reload`, or send it SIGHUP. If this warning stays, the server's \
-                 log says why it refuses the file",
-            ),
-            (
-                others,
-                "config-needs-restart",
-                "restart",
-                "restart that server, or undo the change. An authority must then be unlocked by its holders",
-            ),
-        ] {
-            if !keys.is_empty() {
-                let keys = keys.join(", ");
-                let message = format!("changes in {path} are not in effect until a {step}: {keys}");
-                conditions.push(report(condition, message, remedy));
-            }
+        let mut reports = Vec::new();
+        if !reloadable.is_empty() {
+            reports.push(ConfigCondition::NotReloaded { keys: reloadable }.report(&self.path));
         }
-        conditions
+        if !others.is_empty() {
+            reports.push(ConfigCondition::NeedsRestart { keys: others }.report(&self.path));
+        }
+        reports
     }
 }
 
-fn report(condition: &str, message: String, remedy: &str) -> DegradedReport {
-    DegradedReport {
-        condition: condition.to_owned(),
-        level: DegradedLevel::Warn,
-        message,
-        remedy: remedy.to_owned(),
+/// How a configuration file differs from the settings in effect.
+#[derive(strum::IntoStaticStr)]
+enum ConfigCondition {
+    #[strum(serialize = "config-unreadable")]
+    Unreadable,
+    #[strum(serialize = "config-not-reloaded")]
+    NotReloaded { keys: Vec<String> },
+    #[strum(serialize = "config-needs-restart")]
+    NeedsRestart { keys: Vec<String> },
+}
+
+impl ConfigCondition {
+    fn report(&self, path: &Path) -> DegradedReport {
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        let path = path.display();
+
+        match self {
+            Self::Unreadable => DegradedReport::new(
+                self,
+                DegradedLevel::Warn,
+                format!("the running server cannot read {file}, or would refuse it, so its next start would fail"),
+                "do not restart that server. Correct the file or its permissions; `dta doctor` names the mistake",
+            )
+            .because(path),
+            Self::NotReloaded { keys } => DegradedReport::new(
+                self,
+                DegradedLevel::Warn,
+                format!("changes in {file} are not in effect until a reload"),
+                "reload that server with `systemctl reload`, or send it SIGHUP. If this warning stays, the server's \
+                 log says why it refuses the file",
+            )
+            .because(format_args!("{} (see {path})", keys.join(", "))),
+            Self::NeedsRestart { keys } => DegradedReport::new(
+                self,
+                DegradedLevel::Warn,
+                format!("changes in {file} are not in effect until a restart"),
+                "restart that server, or undo the change. An authority must then be unlocked by its holders",
+            )
+            .because(format_args!("{} (see {path})", keys.join(", "))),
+        }
     }
 }
 

@@ -393,7 +393,7 @@ impl MetricsScrape {
         const HELP: &str = "1 for each protection that has failed. `dta doctor` has the remedy.";
         let conditions = std::mem::take(&mut self.degraded);
 
-        // The series without a condition tells a healthy process from one of an earlier release.
+        // The series without a condition keeps the metric present while the process is healthy.
         let none = [("condition", ""), ("level", "")];
         self.labelled_gauge("dta_degraded", HELP, &none, 0);
         for report in &conditions {

@@ -1,11 +1,12 @@
-//! Shows the degraded conditions that the running servers report.
+//! Shows what the running servers report of their own health.
 
 use std::net::SocketAddr;
 
 use base::degraded::{DegradedLevel, DegradedReport};
 use cli_support::ServerRole;
-use operator_protocol::operator::{AuthorityCondition, StatusReport};
-use quorum::ManifestChain;
+use login_server::verifier::degraded::VerifierConditionKind;
+use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic};
+use operator_protocol::operator::AuthorityConditionKind;
 use server_support::monitoring::DEGRADED_PATH;
 use wire::address::IpRange;
 
@@ -25,7 +26,6 @@ impl InstanceChecker<'_> {
         }
 
         let reply = monitor.and_then(|address| fetch_from_monitor(address, DEGRADED_PATH));
-        // An earlier release answers 404, in text.
         if let Some(Ok(conditions)) =
             reply.map(|reply| serde_json::from_slice::<Vec<_>>(reply.body().as_ref()))
         {
@@ -33,51 +33,77 @@ impl InstanceChecker<'_> {
         }
     }
 
-    /// Adds what the manifests show, and an authority of release 0.8.0 or earlier does not report.
-    pub(super) fn check_manifests(&mut self, chain: &ManifestChain, status: &StatusReport) {
-        let missing = AuthorityCondition::implied_by_manifests(chain)
-            .map(|condition| condition.report())
-            .filter(|report| {
-                !status
-                    .degraded
-                    .iter()
-                    .any(|sent| sent.condition == report.condition)
-            });
-        self.record_degraded(&Vec::from_iter(missing));
-    }
-
+    /// For a server of a D-TA, a portal or a console.
     pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {
         for report in conditions {
-            // The doctor finds some conditions in the files too, since it also checks a server that is stopped.
-            if self
-                .findings
-                .iter()
-                .any(|one| one.dta == self.name && one.what == report.message)
-            {
-                continue;
-            }
-
             let level = match report.level {
                 DegradedLevel::Warn => FindingLevel::Warn,
                 DegradedLevel::Fail => FindingLevel::Fail,
             };
-            self.record(level, topic_of(report), &report.message, &report.remedy);
+            let topic = report.kind().map_or(DoctorTopic::Degraded, authority_topic);
+            self.record(level, topic, report.message(), &report.remedy);
         }
+    }
+
+    pub(super) fn record_verifier_check(&mut self, check: &HealthCheck) {
+        let topic = verifier_topic(&check.topic);
+        let message = check.message();
+
+        // The doctor finds some conditions in the files too, since it also checks a verifier that is stopped.
+        let is_known = self.findings.iter().any(|one| {
+            one.topic == topic && (one.what == message || check.cause.as_ref() == Some(&one.what))
+        });
+        if is_known {
+            return;
+        }
+
+        let level = match check.level {
+            HealthLevel::Ok => FindingLevel::Ok,
+            HealthLevel::Warn => FindingLevel::Warn,
+            HealthLevel::Fail => FindingLevel::Fail,
+        };
+        self.record(
+            level,
+            topic,
+            message,
+            check.remedy.as_deref().unwrap_or_default(),
+        );
     }
 }
 
-/// Scripts may select a finding by its topic, so those that earlier releases had keep theirs.
-fn topic_of(report: &DegradedReport) -> DoctorTopic {
-    match report.condition.as_str() {
-        "spare-hsm-not-ready"
-        | "removed-hsm-has-keys"
-        | "reshare-needed"
-        | "seal-key-awaits-backup" => DoctorTopic::Hsm,
-        "checkpoint-not-stored" => DoctorTopic::Kept,
-        "rolled-back" | "requests-unattributed" => DoctorTopic::Logs,
-        "commits-not-durable" => DoctorTopic::Database,
-        "secret-file-shared" => DoctorTopic::Permissions,
-        "proof-not-required" => DoctorTopic::Proof,
+/// Scripts may select a finding by its topic, so a condition keeps the one that it has had.
+fn authority_topic(kind: AuthorityConditionKind) -> DoctorTopic {
+    match kind {
+        AuthorityConditionKind::SpareHsmNotReady
+        | AuthorityConditionKind::RemovedHsmHasKeys
+        | AuthorityConditionKind::ReshareNeeded
+        | AuthorityConditionKind::SealKeyAwaitsBackup => DoctorTopic::Hsm,
+        AuthorityConditionKind::CheckpointNotStored => DoctorTopic::Kept,
         _ => DoctorTopic::Degraded,
+    }
+}
+
+fn verifier_topic(topic: &HealthTopic) -> DoctorTopic {
+    match topic {
+        HealthTopic::Service => DoctorTopic::Service,
+        HealthTopic::Dta(_) => DoctorTopic::Dta,
+        HealthTopic::Group => DoctorTopic::Group,
+        HealthTopic::Revocations => DoctorTopic::Revocations,
+        HealthTopic::Permits => DoctorTopic::Permits,
+        HealthTopic::KeyTheft | HealthTopic::Logs => DoctorTopic::Logs,
+        HealthTopic::Import => DoctorTopic::Import,
+        HealthTopic::Applications => DoctorTopic::Applications,
+        HealthTopic::Network => DoctorTopic::Network,
+        HealthTopic::Database => DoctorTopic::Database,
+        HealthTopic::Verifiers => DoctorTopic::Verifiers,
+        HealthTopic::Degraded(kind) => match kind {
+            Some(
+                VerifierConditionKind::RolledBack | VerifierConditionKind::RequestsUnattributed,
+            ) => DoctorTopic::Logs,
+            Some(VerifierConditionKind::CommitsNotDurable) => DoctorTopic::Database,
+            Some(VerifierConditionKind::SecretFileShared) => DoctorTopic::Permissions,
+            Some(VerifierConditionKind::ProofNotRequired) => DoctorTopic::Proof,
+            _ => DoctorTopic::Degraded,
+        },
     }
 }

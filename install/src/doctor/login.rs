@@ -1,19 +1,14 @@
 //! The `dta doctor` checks for a login service.
 
-use std::collections::BTreeMap;
 use std::path::{Path, absolute};
 
 use cli_support::{InstanceKind, ServerRole};
-use login::email::format_time;
-use login::settings::RegisteredApp;
-use login::{DAY, PostgresDurability};
+use login::PostgresDurability;
 use login_server::portal;
 use login_server::verifier::degraded::VerifierCondition;
+use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic, durability_check};
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
-use login_server::verifier::{
-    self, LoadedVerifierConfig, LoginClusterStatus, VerifierStatus, cluster_sync, database,
-    status_text,
-};
+use login_server::verifier::{self, LoadedVerifierConfig, VerifierStatus, database, status_text};
 
 use super::outages::probe_error;
 use super::{DoctorTopic, FindingLevel, InstanceChecker};
@@ -217,6 +212,38 @@ impl InstanceChecker<'_> {
 
     fn check_verifier(&mut self, loaded: &LoadedVerifierConfig) {
         let config = &loaded.config;
+        self.check_verifier_files(config);
+        self.check_verifier_settings(config);
+
+        let status = config.operator_socket.exists().then(|| {
+            verifier::call_verifier::<VerifierStatus>(config, &LoginOperatorRequest::Status)
+        });
+        if let Some(Ok(VerifierStatus {
+            cluster: Some(cluster),
+            ..
+        })) = &status
+        {
+            self.check_pools(config, &cluster.durability, cluster.verifiers.len());
+        } else if let Some(Some(durability)) =
+            self.ok_or_record(DoctorTopic::Database, database::durability(loaded))
+        {
+            self.record_verifier_check(&durability_check(&durability));
+            self.check_pools(config, &durability, 1);
+        }
+
+        match status {
+            Some(status) => {
+                if let Some(status) = self.ok_or_record(DoctorTopic::Service, status) {
+                    self.check_running_verifier(config, &status);
+                    self.check_remaining_setup(config);
+                }
+            }
+            None => self.record_stopped_verifier(config),
+        }
+        self.check_applications(config);
+    }
+
+    fn check_verifier_files(&mut self, config: &verifier::Config) {
         config
             .files()
             .for_each(|path| self.check_readable(ServerRole::Verifier, path));
@@ -237,6 +264,23 @@ impl InstanceChecker<'_> {
             0o077,
             super::FREE_SPACE_REMEDY,
         );
+
+        if self.directory.join(key_set::OLD_KEYS_FILE).exists() {
+            self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Keys,
+                "a key rotation is not finished, and the old private keys are still here",
+                "run the same `dta login change` again",
+            );
+        }
+    }
+
+    /// The file decides what the next start does, whatever the running verifier reports.
+    fn check_verifier_settings(&mut self, config: &verifier::Config) {
+        if !config.require_proof {
+            let report = VerifierCondition::ProofNotRequired.report();
+            self.record_verifier_check(&HealthCheck::from(&report));
+        }
 
         for (topic, key, command) in [
             (DoctorTopic::Mail, "mail_command", &config.mail_command),
@@ -266,72 +310,64 @@ impl InstanceChecker<'_> {
                 "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
             );
         }
+    }
 
-        let status = config.operator_socket.exists().then(|| {
-            verifier::call_verifier::<VerifierStatus>(config, &LoginOperatorRequest::Status)
-        });
-        match &status {
-            Some(Ok(VerifierStatus {
-                cluster: Some(cluster),
-                ..
-            })) => {
-                self.check_cluster(cluster);
-                self.check_pools(config, &cluster.durability, cluster.verifiers.len());
-            }
-            _ => {
-                if let Some(Some(durability)) =
-                    self.ok_or_record(DoctorTopic::Database, database::durability(loaded))
-                {
-                    self.check_durability(&durability);
-                    self.check_pools(config, &durability, 1);
-                }
-            }
+    fn record_stopped_verifier(&mut self, config: &verifier::Config) {
+        let start = match self.user(ServerRole::Verifier) {
+            Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
+            None => self.manual_start_hint("verifier and portal"),
+        };
+        let level = self.level_when_down(config.state_dir.join(database::SEEN_DIR).exists());
+        self.record(
+            level,
+            DoctorTopic::Service,
+            "the verifier is not running",
+            start,
+        );
+    }
+
+    fn check_running_verifier(&mut self, config: &verifier::Config, status: &VerifierStatus) {
+        let mut checks = status.checks();
+        if let Some(warning) = self.untracked_customers_warning(status) {
+            // Nobody reads the logs of those customers, so the logs cannot count as clean.
+            checks
+                .retain(|check| check.topic != HealthTopic::Logs || check.level != HealthLevel::Ok);
+            // The operator may have confirmed the suspension long ago, so this does not fail the instance.
+            let remedy = status_text::HAVE_IT_SUSPENDED;
+            self.record(FindingLevel::Warn, DoctorTopic::Logs, warning, remedy);
+        }
+        for check in &checks {
+            self.record_verifier_check(check);
         }
 
-        if status.is_none() {
-            let start = match self.user(ServerRole::Verifier) {
-                Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
-                None => self.manual_start_hint("verifier and portal"),
-            };
-            let level = self.level_when_down(config.state_dir.join(database::SEEN_DIR).exists());
-            self.record(
-                level,
-                DoctorTopic::Service,
-                "the verifier is not running",
-                start,
-            );
-        } else if let Some(status) =
-            status.and_then(|status| self.ok_or_record(DoctorTopic::Service, status))
-        {
-            self.check_login_status(&status);
-            if status.dtas.values().any(Option::is_some) {
-                self.check_shell_proxy(config);
-            }
-            self.check_remaining_setup(config);
+        if status.dtas.values().any(Option::is_some) {
+            self.check_way_to_dtas(config);
         }
-
-        if self.directory.join(key_set::OLD_KEYS_FILE).exists() {
-            let what = "a key rotation is not finished, and the old private keys are still here";
+        if status.counts.users == 0 {
             self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Keys,
-                what,
-                "run the same `dta login change` again",
+                FindingLevel::Next,
+                DoctorTopic::Users,
+                "none yet",
+                "dta user add alice",
             );
         }
+    }
 
-        // The file decides what the next start does.
-        if !config.require_proof {
-            self.record_degraded(&[VerifierCondition::ProofNotRequired.report()]);
-        }
+    /// The warning about old customers that only this machine's record of the last key change names.
+    fn untracked_customers_warning(&mut self, status: &VerifierStatus) -> Option<String> {
+        let findings = &status.logs.as_ref()?.findings;
+        let untracked =
+            crate::untracked_old_customers(&self.directory.join("verifier.toml"), findings);
+        status_text::unsuspended_warning(&self.ok_or_record(DoctorTopic::Keys, untracked)?)
+    }
 
+    fn check_applications(&mut self, config: &verifier::Config) {
         let in_force =
             verifier::call_verifier::<AppListResponse>(config, &LoginOperatorRequest::Apps);
         let apps = in_force
             .as_ref()
             .map_or(&config.app, |instance| &instance.apps);
-        apps.iter()
-            .for_each(|app| self.check_joined_groups(config, app));
+
         for warning in verifier::call_verifier::<Vec<String>>(
             config,
             &LoginOperatorRequest::CheckSettings(None),
@@ -395,88 +431,6 @@ impl InstanceChecker<'_> {
         }
     }
 
-    /// When the console of 0.4.0 saved an application, it joined its groups into one, with U+FFFD between them.
-    fn check_joined_groups(&mut self, config: &verifier::Config, app: &RegisteredApp) {
-        // A directory's export can have that character in a real group's name.
-        let is_joined = |group: &&String| {
-            let warnings = || {
-                verifier::call_verifier::<Vec<String>>(
-                    config,
-                    &LoginOperatorRequest::Doubts(vec![(*group).clone()]),
-                )
-            };
-            group.contains(char::REPLACEMENT_CHARACTER)
-                && !warnings().is_ok_and(|warnings| warnings.is_empty())
-        };
-
-        let joined = Vec::from_iter(app.groups.iter().filter(is_joined));
-        if joined.is_empty() {
-            return;
-        }
-
-        let mut remedy = format!("dta app set {}", app.id);
-        for group in &app.groups {
-            let is_a_seam = |c| c == char::REPLACEMENT_CHARACTER && joined.contains(&group);
-            for part in group.split(is_a_seam) {
-                remedy += &format!(" --group={}", base::paths::shell_quote(Path::new(part)));
-            }
-        }
-
-        let what = format!(
-            "an earlier release of the console merged the groups of {} into one empty group, so members of the \
-             original groups are denied access",
-            app.id
-        );
-        self.record(FindingLevel::Fail, DoctorTopic::Applications, what, remedy);
-    }
-
-    fn check_cluster(&mut self, cluster: &LoginClusterStatus) {
-        // A risk of lost commits is a degraded condition.
-        if status_text::risk_of_lost_commits(&cluster.durability).is_none() {
-            self.check_durability(&cluster.durability);
-        }
-        match cluster.agrees() {
-            true => self.record_ok(
-                DoctorTopic::Verifiers,
-                format!(
-                    "{} running, with the same release and settings",
-                    cluster.verifiers.len()
-                ),
-            ),
-            false => self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Verifiers,
-                status_text::VERIFIERS_DIFFER,
-                "`dta status` lists them; copy the changed files to every machine, and reload",
-            ),
-        }
-
-        for odd in cluster
-            .verifiers
-            .iter()
-            .filter_map(status_text::verifier_warning)
-        {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Verifiers,
-                odd,
-                "run `dta doctor` on that machine, and compare its files with those on another machine",
-            );
-        }
-    }
-
-    fn check_durability(&mut self, durability: &PostgresDurability) {
-        match status_text::durability_risk(durability) {
-            None => self.record_ok(DoctorTopic::Database, status_text::NO_LOSS),
-            Some(risk) => self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Database,
-                risk,
-                status_text::MAKE_DURABLE,
-            ),
-        }
-    }
-
     /// Checks the connection pools against the server's limit. Assumes that every pool is as large as this machine's,
     /// so the machine with the largest finds any excess.
     fn check_pools(
@@ -512,253 +466,5 @@ impl InstanceChecker<'_> {
             FindingLevel::Warn
         };
         self.record(level, DoctorTopic::Connections, what, remedy);
-    }
-
-    /// Reports the findings in the D-TAs' logs. `outages` has the remedy for each D-TA that is failing.
-    fn check_dta_logs(&mut self, logs: &verifier::DtaLogsStatus, outages: &BTreeMap<&str, &str>) {
-        let mut findings = logs.findings.clone();
-        let forgotten =
-            crate::untracked_old_customers(&self.directory.join("verifier.toml"), &findings);
-        findings.unsuspended.extend(
-            self.ok_or_record(DoctorTopic::Keys, forgotten)
-                .unwrap_or_default(),
-        );
-
-        if let Some(alarm) = status_text::key_theft_alarm(&logs.findings) {
-            let remedy = format!(
-                "{}. {}",
-                status_text::GET_NEW_KEYS,
-                status_text::UNLESS_MOVED
-            );
-            self.record(FindingLevel::Fail, DoctorTopic::Logs, alarm, remedy);
-        } else if findings.cannot_tell_at.is_none()
-            && logs.unchecked.is_empty()
-            && findings.unsuspended.is_empty()
-        {
-            self.record_ok(
-                DoctorTopic::Logs,
-                "the D-TAs have logged no use of the signing key by others",
-            );
-        }
-
-        if let Some(what) = status_text::unsuspended_warning(&findings) {
-            // The operator may have confirmed a forgotten customer long ago, and an upgrade must not fail that
-            // instance.
-            let level = if logs.findings.unsuspended.is_empty() {
-                FindingLevel::Warn
-            } else {
-                FindingLevel::Fail
-            };
-            self.record(
-                level,
-                DoctorTopic::Logs,
-                what,
-                status_text::HAVE_IT_SUSPENDED,
-            );
-        }
-
-        for (dta, unchecked) in logs.unchecked.iter().filter(|(_, one)| one.is_overdue()) {
-            // A D-TA that is sealed or down shows no log, whatever its release.
-            let remedy = outages.get(dta.as_str()).copied();
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Logs,
-                status_text::unchecked_log_warning(dta, unchecked),
-                remedy.unwrap_or("have the D-TA's operators upgrade it, or verify its audit log"),
-            );
-        }
-    }
-
-    fn check_permits(&mut self, status: &VerifierStatus) {
-        if let Some(permits) = status.permit_outage.and(status_text::permits(status)) {
-            let level = if status.is_out_of_permits() {
-                FindingLevel::Fail
-            } else {
-                FindingLevel::Warn
-            };
-            self.record(
-                level,
-                DoctorTopic::Permits,
-                permits,
-                status_text::GET_PERMITS,
-            );
-        } else if let Some(until) = status.counts.covered_until {
-            let level = if until - verifier::now() > 2 * DAY {
-                FindingLevel::Ok
-            } else {
-                FindingLevel::Warn
-            };
-            self.record(
-                level,
-                DoctorTopic::Permits,
-                format!("all devices have time permits until {}", format_time(until)),
-                "ask the D-TAs for a week of time permits, with `dta login request --permit-days 7` (docs/reference/login/security.md)",
-            );
-        }
-    }
-
-    fn check_login_status(
-        &mut self,
-        status @ VerifierStatus {
-            health,
-            counts,
-            dtas,
-            remedies,
-            spare,
-            permit_outage: _,
-            shared_address,
-            lacks_lists,
-            unapplied,
-            logs,
-            cluster: _,
-            degraded: _,
-        }: &VerifierStatus,
-    ) {
-        if let Some(address) = shared_address {
-            let what = status_text::shared_address_hint(*address);
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Network,
-                what,
-                status_text::LIST_THE_PROXY,
-            );
-        }
-
-        // With an outbound proxy, the fault may also be in that proxy or its settings.
-        let default_remedy = if self
-            .directory
-            .join(client::outbound::SETTINGS_FILE)
-            .exists()
-        {
-            "check outbound.env and outbound.password, or have the D-TA's operators start and unlock it"
-        } else {
-            "have the D-TA's operators start and unlock it"
-        };
-        // Where a D-TA is up and refused, it is no use to wait for it.
-        let any_remedy = remedies
-            .values()
-            .next()
-            .map_or(default_remedy, String::as_str);
-
-        match health.reason.as_deref() {
-            None if status.is_out_of_permits() => self.record_ok(DoctorTopic::Service, "sessions and refresh tokens still work"),
-            None => self.record_ok(DoctorTopic::Service, "people can sign in"),
-            Some("database") => self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Service,
-                "the database cannot be written, or was modified outside the verifier",
-                "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
-            ),
-            Some(cluster_sync::OTHER_KEY_REASON) => self.record(FindingLevel::Fail, DoctorTopic::Service, cluster_sync::OTHER_KEY, cluster_sync::OTHER_KEY_REMEDY),
-            Some(verifier::degraded::ROLLED_BACK) => self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Service,
-                "nobody can sign in, because the database was rolled back",
-                "repeat the lost changes, and run `dta login acknowledge`",
-            ),
-            Some(_) if !counts.waiting_for.is_empty() => self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Service,
-                format!(
-                    "the database was restored, and may be missing revocations that are recorded only at {}",
-                    counts.waiting_for.join(", ")
-                ),
-                format!("{any_remedy}, or override this with `dta login resume`"),
-            ),
-            Some(_) => self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Service,
-                "no D-TA has sent its revocations since the verifier started",
-                any_remedy,
-            ),
-        }
-
-        let remedy_at = |dta: &str| remedies.get(dta).map_or(default_remedy, String::as_str);
-        let in_trouble = dtas.iter().filter(|(_, trouble)| trouble.is_some());
-        let outages: BTreeMap<&str, &str> = in_trouble
-            .map(|(dta, _)| (dta.as_str(), remedy_at(dta)))
-            .collect();
-        logs.iter()
-            .for_each(|logs| self.check_dta_logs(logs, &outages));
-
-        self.record_degraded(&status.conditions());
-
-        if !unapplied.is_empty() {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Applications,
-                format!(
-                    "the change of {} in verifier.toml is not in effect",
-                    unapplied.join(", ")
-                ),
-                "correct the file, or run `dta app apply`",
-            );
-        }
-
-        if let Some(trouble) = counts
-            .last_import
-            .as_ref()
-            .and_then(status_text::import_warning)
-        {
-            let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
-            self.record(FindingLevel::Warn, DoctorTopic::Import, trouble, remedy);
-        }
-
-        for (dta, trouble) in dtas
-            .iter()
-            .filter_map(|(dta, trouble)| Some((dta, trouble.as_ref()?)))
-        {
-            let finding = match spare {
-                Some(_) => trouble.clone(),
-                None => format!("nobody can enrol: {trouble}"),
-            };
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Dta,
-                finding,
-                remedy_at(dta),
-            );
-        }
-
-        if let Some(spare) = *spare {
-            let level = if spare < 0 {
-                FindingLevel::Warn
-            } else {
-                FindingLevel::Ok
-            };
-            self.record(
-                level,
-                DoctorTopic::Group,
-                status_text::describe_spare(spare),
-                any_remedy,
-            );
-        }
-        if *lacks_lists == Some(true) {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Revocations,
-                status_text::FEW_LISTS,
-                any_remedy,
-            );
-        }
-
-        if counts.owed > 0 {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Revocations,
-                format!("{} not yet delivered to a D-TA", counts.owed),
-                "if the D-TA is reachable, check that the signing key has the `revoke` role there",
-            );
-        }
-
-        self.check_permits(status);
-        if counts.users == 0 {
-            self.record(
-                FindingLevel::Next,
-                DoctorTopic::Users,
-                "none yet",
-                "dta user add alice",
-            );
-        }
     }
 }

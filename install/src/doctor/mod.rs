@@ -512,7 +512,6 @@ impl InstanceChecker<'_> {
                         self.check_installed_vkey(&instance, &chain);
                     }
                     self.check_unlock_set(&chain);
-                    self.check_manifests(&chain, &status);
                 }
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()), proxy);
             }

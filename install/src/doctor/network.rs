@@ -70,16 +70,21 @@ impl InstanceChecker<'_> {
         }
     }
 
-    /// For a verifier that cannot reach a D-TA: warns if the operator's shell has an outbound proxy that the verifier
-    /// lacks.
-    pub(super) fn check_shell_proxy(&mut self, config: &verifier::Config) {
+    /// For a verifier that a D-TA does not serve. The fault may be in its outbound proxy, or in the lack of the one that
+    /// the operator's shell has.
+    pub(super) fn check_way_to_dtas(&mut self, config: &verifier::Config) {
         let file = self.directory.join(SETTINGS_FILE);
+        if file.exists() {
+            return self.record(
+                FindingLevel::Warn,
+                TOPIC,
+                "if a D-TA is up but cannot be reached, the outbound proxy may be at fault",
+                format!("check {SETTINGS_FILE} and {PASSWORD_FILE} ({GUIDE})"),
+            );
+        }
+
         let customer = client::Config::load(&config.customer).ok();
-        let Some(proxy) = customer
-            .as_ref()
-            .and_then(outbound_proxy::from_shell)
-            .filter(|_| !file.exists())
-        else {
+        let Some(proxy) = customer.as_ref().and_then(outbound_proxy::from_shell) else {
             return;
         };
 

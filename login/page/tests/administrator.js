@@ -1,9 +1,8 @@
 // Ada administers. Hana is of the help desk, and a group's name is markup.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { DESK, PIN, app, member, said, stopClock, user } from './desk.js';
-import { DTA, ISSUER, PHONE, awaitTomorrowsPermits, browser, click, dta, examine, sees, type } from './stage.js';
+import { ISSUER, PHONE, awaitTomorrowsPermits, browser, click, dta, examine, sees, type } from './stage.js';
 
 const ODD = '<b>{app}</b> & "co"';
 const ada = await member('ada', 'root', { viewport: { width: 1100, height: 800 } });
@@ -255,14 +254,6 @@ for (const [address, button, change, refusal] of [
   await click(ada, button);
   await sees(ada, refusal);
 }
-
-// This is what the console of 0.4.0 made of two groups. The doctor's remedy takes them apart.
-dta('app', 'set', 'site', '--group', "staff\ufffdkim's team");
-const doctor = () => spawnSync(DTA, ['doctor', '--root', '.', '--json'], { encoding: 'utf8' }).stdout;
-const { remedy } = JSON.parse(doctor()).findings.find(({ what }) => what.includes('merged the groups of site'));
-spawnSync('sh', ['-c', remedy.replace('dta', '"$DTA"')]);
-assert.deepEqual(app('site').groups, ['staff', "kim's team"]);
-assert.doesNotMatch(doctor(), /merged the groups/);
 
 await ada.goto(`${DESK}/user?name=kim.lee`);
 await click(ada, 'Remove this user');

@@ -79,7 +79,7 @@ assert.throws(() => dta('user', 'import', 'exported-users'), /cannot read export
 await hana.reload();
 await examine(hana, 'console-import-failed', 'Import of users');
 assert.match(await notice.innerText(), /failed at 20/);
-assert.match(await red.innerText(), /failed at 20/);
+assert.match(await notice.locator('.notice').innerText(), /failed at 20/);
 assert.match(dta('doctor', '--root', '.'), /WARN import +failed at 20/);
 // The command counts in hours, and the socket in seconds. So the next import becomes overdue while Hana works.
 const order = request({ socketPath: socket.slice(1, -1), method: 'POST' });

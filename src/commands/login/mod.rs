@@ -171,13 +171,15 @@ impl MaintenanceCommand {
 
 /// `dta status` for a login.
 pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
-    let conditions = serving_status(verifier_args)?.conditions();
+    let conditions = serving_status(verifier_args)?.degraded;
     match conditions
         .iter()
         .find(|one| one.level == DegradedLevel::Fail)
     {
-        Some(alarm) => Err(failed(format!("people can sign in, but {}", alarm.message))
-            .remedy_is(alarm.remedy.clone())),
+        Some(alarm) => Err(
+            failed(format!("people can sign in, but {}", alarm.message()))
+                .remedy_is(alarm.remedy.clone()),
+        ),
         None => Ok(()),
     }
 }
@@ -291,7 +293,7 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     output::print(&shown, |_| print!("{text}"))?;
     output::check_written()?;
 
-    let unsuspended = status_text::unsuspended_warning(&findings);
+    let unsuspended = status_text::unsuspended_warning(&findings.unsuspended);
     if let Some(what) = &unsuspended {
         eprintln!("{what}");
     }

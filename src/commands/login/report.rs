@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::DegradedReport;
 use base::error::failed;
 use base::plural::pluralise;
 use login::api::{DeviceView, SessionView};
@@ -11,14 +11,11 @@ use login::email::format_time;
 use login::imports::shared_address_warning;
 use login::roster::UserRoster;
 use login::{DeviceState, LoginEvent};
-use login_server::verifier::cluster_sync::{
-    OTHER_KEY, OTHER_KEY_REASON, OTHER_KEY_REMEDY, not_in_force_message,
-};
+use login_server::verifier::cluster_sync::{OTHER_KEY, OTHER_KEY_REMEDY};
+use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic, NotServingReason};
 use login_server::verifier::operator::{InvitationOutcome, UserView};
 use login_server::verifier::status_text::{
-    FEW_LISTS, GET_NEW_KEYS, HAVE_IT_SUSPENDED, NO_LOSS, UNLESS_MOVED, VERIFIERS_DIFFER,
-    describe_spare, durability_risk, import_warning, key_theft_alarm, new_key_commands,
-    unchecked_log_warnings, unknown_request, unsuspended_warning, verifier_warning,
+    UNLESS_MOVED, key_theft_alarm, new_key_commands, unknown_request,
 };
 use login_server::verifier::{DtaCustomerAccount, VerifierStatus, status_text};
 use qrcode::QrCode;
@@ -326,23 +323,9 @@ pub(crate) fn print_events(events: &[LoginEvent]) {
     }
 }
 
-pub(crate) fn print_status(
-    status @ VerifierStatus {
-        health: _,
-        counts,
-        dtas,
-        remedies,
-        spare,
-        permit_outage: _,
-        shared_address,
-        lacks_lists,
-        unapplied,
-        logs,
-        cluster,
-        degraded: _,
-    }: &VerifierStatus,
-) {
-    let place = cluster.as_ref().map_or("", |_| " (this machine)");
+pub(crate) fn print_status(status: &VerifierStatus) {
+    let counts = &status.counts;
+    let place = status.cluster.as_ref().map_or("", |_| " (this machine)");
     println!("state     {}{place}", status_text::state(status));
     println!("users     {}", counts.users);
     println!(
@@ -352,9 +335,6 @@ pub(crate) fn print_status(
         pluralise(counts.owed, "revocation")
     );
 
-    if let Some(permits) = status_text::permits(status) {
-        println!("permits   {permits}");
-    }
     if counts.mails > 0 {
         println!("outbox    {}", pluralise(counts.mails, "email"));
     }
@@ -376,68 +356,10 @@ pub(crate) fn print_status(
             pluralise(counts.users_to_move, "user")
         );
     }
-
-    if let Some(last) = &counts.last_import {
-        let state =
-            import_warning(last).unwrap_or_else(|| format!("done at {}", format_time(last.at)));
-        let cause = String::from_iter(last.failure.iter().map(|why| format!(": {why}")));
-        println!("import    {state}{cause}");
-    }
     if let Some(time) = counts.restored_at {
         println!("restored  {}", format_time(time));
     }
-    print!("{}", format_conditions(&status.conditions()));
-    if !counts.waiting_for.is_empty() {
-        println!(
-            "waiting   for the revocation list of {}; `dta login resume` skips this",
-            counts.waiting_for.join(", ")
-        );
-    }
-
-    if let Some(spare) = spare {
-        println!("group     {}", describe_spare(*spare));
-    }
-    if *lacks_lists == Some(true) {
-        println!("lists     {FEW_LISTS}");
-    }
-
-    for (name, trouble) in dtas {
-        let state = trouble.as_deref().unwrap_or("healthy");
-        let unnamed = state.strip_prefix(&format!("D-TA {name}"));
-        let state = unnamed.map_or(state, |rest| rest.trim_start_matches([':', ' ']));
-        println!("D-TA      {name}: {state}");
-        if let Some(remedy) = remedies.get(name) {
-            println!("          try: {remedy}");
-        }
-    }
-
-    if let Some(logs) = logs {
-        print!("{}", format_unknown_requests(&logs.findings));
-        if logs.findings.unacknowledged() > 0 {
-            print_alarm_steps(&logs.accounts);
-        }
-        if let Some(what) = unsuspended_warning(&logs.findings) {
-            println!("warning   {what}\n          try: {HAVE_IT_SUSPENDED}");
-        }
-        unchecked_log_warnings(logs)
-            .iter()
-            .for_each(|spot| println!("warning   {spot}"));
-    }
-
-    if let Some(address) = shared_address {
-        println!("hint      {}", status_text::shared_address_hint(*address));
-        println!("          try: {}", status_text::LIST_THE_PROXY);
-    }
-    if !unapplied.is_empty() {
-        println!("warning   {}", not_in_force_message(unapplied));
-    }
-
-    let Some(cluster) = cluster else { return };
-    println!(
-        "database  PostgreSQL; {}",
-        durability_risk(&cluster.durability).unwrap_or(NO_LOSS)
-    );
-    for one in &cluster.verifiers {
+    for one in status.cluster.iter().flat_map(|cluster| &cluster.verifiers) {
         println!(
             "verifier  {}: release {}, settings {}, seen {}",
             one.name,
@@ -447,19 +369,44 @@ pub(crate) fn print_status(
         );
     }
 
-    if !cluster.agrees() {
-        println!("warning   {VERIFIERS_DIFFER}");
-    }
-    for odd in cluster.verifiers.iter().filter_map(verifier_warning) {
-        println!("warning   {odd}");
+    for check in status.checks() {
+        match (&check.topic, &status.logs) {
+            // This screen has room for the requests themselves, and for the remedy as commands.
+            (HealthTopic::KeyTheft, Some(logs)) => {
+                print!("{}", format_unknown_requests(&logs.findings));
+                print_alarm_steps(&logs.accounts);
+            }
+            _ => print!("{}", format_check(&check)),
+        }
     }
 }
 
-fn print_alarm_steps(accounts: &[DtaCustomerAccount]) {
-    if accounts.is_empty() {
-        return println!("          try: {GET_NEW_KEYS}. {UNLESS_MOVED}");
-    }
+fn format_check(check: &HealthCheck) -> String {
+    let label = match check.topic {
+        HealthTopic::Service => "service",
+        HealthTopic::Dta(_) => "D-TA",
+        HealthTopic::Group => "group",
+        HealthTopic::Revocations => "lists",
+        HealthTopic::Permits => "permits",
+        HealthTopic::KeyTheft => "ALARM",
+        HealthTopic::Logs => "logs",
+        HealthTopic::Import => "import",
+        HealthTopic::Applications => "apps",
+        HealthTopic::Network => "network",
+        HealthTopic::Database => "database",
+        HealthTopic::Verifiers => "verifiers",
+        HealthTopic::Degraded(_) if check.level == HealthLevel::Fail => "ALARM",
+        HealthTopic::Degraded(_) => "degraded",
+    };
 
+    let mut text = format!("{label:<10}{}\n", check.message());
+    if let Some(remedy) = &check.remedy {
+        text += &format!("          try: {remedy}\n");
+    }
+    text
+}
+
+fn print_alarm_steps(accounts: &[DtaCustomerAccount]) {
     println!("          try: get new keys now, with these commands (docs/guide/login/new-key.md):");
     let commands = new_key_commands(accounts);
     let width = commands
@@ -481,28 +428,22 @@ pub(crate) fn format_unknown_requests(findings: &DtaLogFindings) -> String {
 }
 
 pub(crate) fn format_conditions(conditions: &[DegradedReport]) -> String {
-    String::from_iter(conditions.iter().map(|report| {
-        let label = match report.level {
-            DegradedLevel::Warn => "degraded",
-            DegradedLevel::Fail => "ALARM",
-        };
-        format!(
-            "{label:<10}{}\n          try: {}\n",
-            report.message, report.remedy
-        )
-    }))
+    conditions
+        .iter()
+        .map(|report| format_check(&report.into()))
+        .collect()
 }
 
 /// Fails unless people can log in at this machine.
 pub(crate) fn ensure_serving(status: &VerifierStatus) -> base::Result {
-    let Some(reason) = &status.health.reason else {
+    if status.health.reason.is_none() {
         return match status_text::permits(status).filter(|_| status.is_out_of_permits()) {
             Some(permits) => {
                 Err(failed(format!("the permits {permits}")).remedy_is(status_text::GET_PERMITS))
             }
             None => Ok(()),
         };
-    };
+    }
 
     if let Some(alarm) = status.counts.rollback.filter(|alarm| alarm.halts) {
         return Err(
@@ -526,9 +467,11 @@ pub(crate) fn ensure_serving(status: &VerifierStatus) -> base::Result {
         ),
     };
 
-    Err(match reason == OTHER_KEY_REASON {
-        true => failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY),
-        false => failed(what).remedy_is("run `dta doctor` to see what to do"),
+    Err(match status.not_serving_reason() {
+        Some(NotServingReason::SigningKey) => {
+            failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY)
+        }
+        _ => failed(what).remedy_is("run `dta doctor` to see what to do"),
     })
 }
 

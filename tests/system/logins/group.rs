@@ -102,9 +102,9 @@ fn revocation_reaches_a_member_that_was_away(instance: &mut LoginInstance, three
     // It may also complain of the split, which has used a copy of the login's key.
     let doctor = instance.run("doctor --root .").stdout;
     assert!(
-        doctor.contains("D-TA three")
+        doctor.contains("three: not serving")
             && doctor.contains("tolerates no more outages")
-            && doctor.contains("all devices have time permits until")
+            && doctor.contains("for all users until")
             && !doctor.contains("nobody can enrol"),
         "{doctor}"
     );

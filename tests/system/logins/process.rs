@@ -143,7 +143,7 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
         instance
             .run("doctor --root .")
             .ok()
-            .contains("all devices have time permits until")
+            .contains("for all users until")
     );
 
     let health_is = |instance: &LoginInstance, wanted: &str| {

@@ -6,11 +6,17 @@ use std::collections::BTreeSet;
 
 use base::degraded::{DegradedLevel, DegradedReport};
 use quorum::ManifestChain;
+use strum::{EnumDiscriminants, EnumString, IntoStaticStr};
 
 use super::status::{HsmCheckpointStatus, HsmHealth, HsmStatus, StatusReport};
 
-/// A protection of the authority that has failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A protection of the authority that has failed. A condition's name is that of its variant, in kebab case.
+#[derive(Clone, Debug, PartialEq, Eq, EnumDiscriminants)]
+#[strum_discriminants(
+    name(AuthorityConditionKind),
+    derive(EnumString, IntoStaticStr),
+    strum(serialize_all = "kebab-case")
+)]
 pub enum AuthorityCondition {
     /// A check of `state.db` has failed.
     StateDamaged {
@@ -63,38 +69,39 @@ impl AuthorityCondition {
     pub fn report(&self) -> DegradedReport {
         use DegradedLevel::{Fail, Warn};
 
-        let (condition, level, message, remedy) = match self {
-            Self::StateDamaged { found } => (
-                "state-damaged",
+        let kind = AuthorityConditionKind::from(self);
+        match self {
+            Self::StateDamaged { found } => DegradedReport::new(
+                kind,
                 Fail,
-                format!("state.db has failed a check, so no key is generated: {found}"),
+                "state.db has failed a check, so no key is generated",
                 state::DAMAGE_REMEDY,
-            ),
-            Self::OldPagesKept { reason } => (
-                "old-pages-kept",
+            )
+            .because(found),
+            Self::OldPagesKept { reason } => DegradedReport::new(
+                kind,
                 Warn,
-                format!("state.db-wal may still hold the encrypted form of a retired or replaced key: {reason}"),
+                "state.db-wal may still hold the encrypted form of a retired or replaced key",
                 "check that the state directory's disk works and has free space; the authority keeps trying to \
                  empty that file",
-            ),
-            Self::SpareHsmNotReady(spare) => (
-                "spare-hsm-not-ready",
+            )
+            .because(reason),
+            Self::SpareHsmNotReady(spare) => DegradedReport::new(
+                kind,
                 // A spare that is only down will work again.
                 if spare.state == HsmHealth::Unusable { Fail } else { Warn },
                 format!("the spare HSM {}", spare.describe()),
                 spare.spare_remedy(),
             ),
-            Self::CheckpointNotStored { reason } => (
-                "checkpoint-not-stored",
+            Self::CheckpointNotStored { reason } => DegradedReport::new(
+                kind,
                 Warn,
-                format!(
-                    "the HSM did not store the last checkpoint, so a rollback of this machine could go undetected: \
-                     {reason}"
-                ),
+                "the HSM did not store the last checkpoint, so a rollback of this machine could go undetected",
                 "fix that error, or make room on the token if it is full; the authority tries again every minute",
-            ),
-            Self::RemovedHsmHasKeys { serial } => (
-                "removed-hsm-has-keys",
+            )
+            .because(reason),
+            Self::RemovedHsmHasKeys { serial } => DegradedReport::new(
+                kind,
                 Warn,
                 format!(
                     "the removed HSM {serial} may still have its keys, so anyone who has that HSM can ask the holders \
@@ -103,8 +110,8 @@ impl AuthorityCondition {
                 "destroy the keys with `dta hsm remove --finish`; if that HSM is lost, run `dta reshare` \
                  (docs/guide/ceremonies/reshare.md)",
             ),
-            Self::ReshareNeeded { serial } => (
-                "reshare-needed",
+            Self::ReshareNeeded { serial } => DegradedReport::new(
+                kind,
                 Warn,
                 format!(
                     "HSM {serial} was removed and no reshare has followed, so any copy of that HSM, an earlier \
@@ -113,70 +120,62 @@ impl AuthorityCondition {
                 "Reshare now with `dta reshare`, and then destroy the old shares \
                  (docs/guide/ceremonies/reshare.md)",
             ),
-            Self::SealKeyAwaitsBackup => (
-                "seal-key-awaits-backup",
+            Self::SealKeyAwaitsBackup => DegradedReport::new(
+                kind,
                 Fail,
                 "the last reshare or removal of an HSM is not off-site, so its old seal key is kept, and the old \
-                 shares still decrypt the earlier backups"
-                    .to_owned(),
+                 shares still decrypt the earlier backups",
                 "fix the off-site backup, and run `dta backup`. Until then, the holders keep their old shares too",
             ),
-            Self::TilesNotWritten { reason } => (
-                "tiles-not-written",
+            Self::TilesNotWritten { reason } => DegradedReport::new(
+                kind,
                 Warn,
-                format!("customers cannot check the newest entries of the audit log: {reason}"),
+                "customers cannot check the newest entries of the audit log",
                 "check that `audit/tile` in the state directory is writable, and that its disk has free space; the \
                  authority keeps trying",
-            ),
-            Self::TileUnreadable { reason } => (
-                "tile-unreadable",
+            )
+            .because(reason),
+            Self::TileUnreadable { reason } => DegradedReport::new(
+                kind,
                 Warn,
-                format!("a customer could not check the audit log: {reason}"),
+                "a customer could not check the audit log",
                 "run `dta audit verify`, which says how to repair the tile",
-            ),
-            Self::ShardNotClosed { reason, remedy } => (
-                "shard-not-closed",
+            )
+            .because(reason),
+            Self::ShardNotClosed { reason, remedy } => DegradedReport::new(
+                kind,
                 Warn,
-                format!("the audit log cannot begin a new shard, so the current one keeps growing: {reason}"),
+                "the audit log cannot begin a new shard, so the current one keeps growing",
                 remedy.unwrap_or("read the authority's log; it keeps trying"),
-            ),
-            Self::LogFailureNotMarked => (
-                "log-failure-not-marked",
+            )
+            .because(reason),
+            Self::LogFailureNotMarked => DegradedReport::new(
+                kind,
                 Fail,
                 "the audit log's failure could not be recorded in a file, so a restart would not check the last \
-                 entries"
-                    .to_owned(),
+                 entries",
                 "fix the disk, and create an empty file `audit/blocked` in the state directory. Then stop the \
                  authority, and run `dta audit unblock`",
             ),
-            Self::ProxyBehind => (
-                "proxy-behind",
+            Self::ProxyBehind => DegradedReport::new(
+                kind,
                 Warn,
                 "a proxy has not acknowledged the last change, so it may refuse new signing keys and admit old \
-                 address ranges"
-                    .to_owned(),
+                 address ranges",
                 "run `dta doctor` on each proxy's host, and restart the proxy that hangs",
             ),
-            Self::MemoryNotLocked { remedy } => (
-                "memory-not-locked",
+            Self::MemoryNotLocked { remedy } => DegradedReport::new(
+                kind,
                 Warn,
-                "some master secrets are not in locked memory, so they may be written to swap".to_owned(),
+                "some master secrets are not in locked memory, so they may be written to swap",
                 *remedy,
             ),
-        };
-
-        DegradedReport {
-            condition: condition.to_owned(),
-            level,
-            message,
-            remedy: remedy.to_owned(),
         }
     }
 }
 
 impl StatusReport {
-    /// Adds the conditions that other members of the report imply. An authority of release 0.8.0 or earlier sends only
-    /// those members, and the commands of a later release run beside it during an upgrade.
+    /// Adds the conditions that other members of the report imply. The authority calls it before it sends the report.
     #[must_use]
     pub fn with_implied_conditions(mut self) -> Self {
         let mut implied = Vec::new();
@@ -195,14 +194,8 @@ impl StatusReport {
             implied.push(AuthorityCondition::RemovedHsmHasKeys { serial });
         }
 
-        let mut implied = Vec::from_iter(implied.iter().map(AuthorityCondition::report));
-        implied.retain(|one| {
-            !self
-                .degraded
-                .iter()
-                .any(|sent| sent.condition == one.condition)
-        });
-        self.degraded.extend(implied);
+        self.degraded
+            .extend(implied.iter().map(AuthorityCondition::report));
         self
     }
 }

@@ -36,7 +36,7 @@ pub use customer::{
     CustomerListReply, CustomerReport, DailyIssuanceReport, MasterKeyReport, MasterKeyState,
     SigningKeyReport,
 };
-pub use degraded::AuthorityCondition;
+pub use degraded::{AuthorityCondition, AuthorityConditionKind};
 pub use hsm::{
     HsmChangeProgress, HsmChangeReply, HsmCommitReply, HsmDocumentsReply, HsmFinishReply,
     HsmGoneReply, HsmListReply, HsmOwnershipReclaimReply, HsmReport,

@@ -6,7 +6,7 @@ use base::Result;
 use base::error::{conflict, refused, usage};
 use base::plural::{pluralise, pluralise_with};
 use cli_support::Instance;
-use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
+use login_server::verifier::health::NotServingReason;
 use login_server::verifier::{Config, VerifierStatus};
 use wire::keys::SigningKey;
 
@@ -100,7 +100,7 @@ fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Resu
             "upgrade all verifiers, or stop the ones that `dta status` reports as different",
         );
     }
-    if status.health.reason.as_deref() == Some(OTHER_KEY_REASON) {
+    if status.not_serving_reason() == Some(NotServingReason::SigningKey) {
         return refusal(
             "this verifier's signing key differs from the login service's",
             "set the login service's signing key in customer.toml, and reload",

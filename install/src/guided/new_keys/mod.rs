@@ -20,7 +20,7 @@ use cli_support::{Instance, InstanceKind, ServerRole};
 use client::{Client, DtaSelection, failure};
 use login::dta_logs::DtaLogFindings;
 use login::{MINUTE, Seconds};
-use login_server::verifier::cluster_sync::OTHER_KEY_REASON;
+use login_server::verifier::health::NotServingReason;
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{Config, VerifierStatus, call_verifier, now};
 use server_support::process::run_blocking;
@@ -362,7 +362,7 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
     call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
 
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
-    let keeps_out = status.health.reason.as_deref() == Some(OTHER_KEY_REASON);
+    let keeps_out = status.not_serving_reason() == Some(NotServingReason::SigningKey);
     if keeps_out && status.cluster.is_some_and(|cluster| !cluster.agrees()) {
         return Err(conflict("the login service's other machines still have the old keys, and only those machines serve requests").remedy_is(format!(
             "copy {} to each machine, and run `dta login change --from COPY` there. Then run the same command here again",

@@ -5,6 +5,7 @@
 
 mod admission;
 mod config;
+mod degraded;
 mod forwarding;
 mod handler;
 pub mod page_assets;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::Result;
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::DegradedReport;
 use base::error::failed;
 use base::sync::lock;
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use server_support::proxy_link::IssuingHealth;
 use server_support::tls::PublicTlsConfig;
 
 use super::config::Config;
+use super::degraded::PortalCondition;
 use super::rate_limit::PortalRateLimiter;
 use super::upstream::VerifierConnectionPool;
 use crate::portal_protocol::{
@@ -193,17 +194,9 @@ impl PortalServer {
     /// Two addresses suggest two portals, and the public one must not see the applications' codes and tokens.
     fn audience_condition(&self, config: &Config) -> Option<DegradedReport> {
         let instance = lock(&self.instance_info).clone()?;
-        (instance.page != instance.issuer && config.serves.is_none()).then(|| DegradedReport {
-            condition: "portal-serves-everybody".to_owned(),
-            level: DegradedLevel::Warn,
-            message: format!(
-                "people and applications have separate addresses, but {} has no `serves`, so that portal answers both",
-                self.file.path().display()
-            ),
-            remedy: "set `serves` in each portal's file, and reload. List both values if one portal is meant to serve \
-                     both (docs/reference/login/security.md)"
-                .to_owned(),
-        })
+        let file = self.file.path().to_owned();
+        (instance.page != instance.issuer && config.serves.is_none())
+            .then(|| PortalCondition::ServesEverybody { file }.report())
     }
 
     /// For a load balancer. Anybody may ask, so the verifier is asked at most twice a second.

@@ -39,7 +39,6 @@ pub(super) const ROLL_OUT_WINDOW: Duration = Duration::from_secs(600);
 /// With another value of these, a verifier's invitations and logout tokens would be of no use.
 const SETTINGS_IN_MESSAGES: [&str; 4] = ["issuer", "page", "customer", "id_token_keys"];
 
-pub const OTHER_KEY_REASON: &str = "signing-key";
 pub const OTHER_KEY: &str =
     "this verifier's signing key differs from the login service's, so it refuses all requests";
 pub const OTHER_KEY_REMEDY: &str = "correct `key_file` in this verifier's customer.toml, and reload. A new key takes effect once every running \
@@ -447,7 +446,7 @@ fn warn_of_undoing(differences: &[AppDifference]) {
     }
 }
 
-pub fn not_in_force_message(ids: &[String]) -> String {
+fn not_in_force_message(ids: &[String]) -> String {
     format!(
         "the [[app]] tables of {} were changed on this machine, but the change is not in effect. Either the other \
          verifiers have different tables, or the change would undo a `dta app` command or a secret rotation. \

@@ -1,7 +1,7 @@
 //! The protections that can fail while a verifier goes on serving.
 //!
-//! `dta status`, `dta doctor`, the console, the gauge `dta_degraded` and the alert `DtaDegraded` show whatever this enum
-//! reports. No message names a user. The console leaves out what follows a message's first colon.
+//! The verifier sends these conditions in its status, and in the gauge `dta_degraded`, on which `DtaDegraded` fires.
+//! The faults that have a metric and an alert of their own are in [`super::health`]. No report names a user.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -11,20 +11,19 @@ use base::files::{self, FileError};
 use base::plural::pluralise;
 use base::sync::lock;
 use login::{LoginContext, RollbackAlarm};
+use strum::{EnumDiscriminants, EnumString, IntoStaticStr};
 
 use super::config::PermitSetting;
 use super::state::{VerifierContext, VerifierStatus};
 use super::{database, status_text};
 
-/// This condition has an alert of its own, `DtaLoginRolledBack`, and its own place in the console. It is also the
-/// health's reason while a rollback stops the sign-ins.
-pub const ROLLED_BACK: &str = "rolled-back";
-
-/// The console links this condition to the list of those devices.
-pub const DEVICES_UNREVIEWED: &str = "devices-unreviewed";
-
-/// A protection of the login service that has failed.
-#[derive(Debug)]
+/// A protection of the login service that has failed. A condition's name is that of its variant, in kebab case.
+#[derive(Debug, EnumDiscriminants)]
+#[strum_discriminants(
+    name(VerifierConditionKind),
+    derive(EnumString, IntoStaticStr),
+    strum(serialize_all = "kebab-case")
+)]
 pub enum VerifierCondition {
     RolledBack(RollbackAlarm),
     /// The only verifier has started without an anchor.
@@ -78,163 +77,163 @@ pub enum VerifierCondition {
 
 impl VerifierCondition {
     pub fn report(&self) -> DegradedReport {
-        let (condition, message, remedy): (_, String, String) = match self {
-            Self::RolledBack(alarm) => (
-                ROLLED_BACK,
+        use DegradedLevel::{Fail, Warn};
+
+        let kind = VerifierConditionKind::from(self);
+        match self {
+            Self::RolledBack(alarm) => DegradedReport::new(
+                kind,
+                Fail,
                 status_text::rollback_alarm(alarm),
-                status_text::CHECK_LOST_CHANGES.into(),
+                status_text::CHECK_LOST_CHANGES,
             ),
-            Self::NoAnchor => (
-                "no-anchor",
+            Self::NoAnchor => DegradedReport::new(
+                kind,
+                Warn,
                 "the only verifier has started with an empty state directory, so it can miss a rollback of the database \
-                 that happens while it is replaced"
-                    .into(),
-                "keep `state_dir` on a persistent volume and restart the verifier, or run a second verifier".into(),
+                 that happens while it is replaced",
+                "keep `state_dir` on a persistent volume and restart the verifier, or run a second verifier",
             ),
-            Self::SetUpNotMarked { marker, state_dir } => (
-                "set-up-not-marked",
-                format!(
-                    "a lost state directory would be taken for a new one, and replaced with an empty database: the \
-                     verifier cannot write {}",
-                    marker.display()
-                ),
+            Self::SetUpNotMarked { marker, state_dir } => DegradedReport::new(
+                kind,
+                Warn,
+                "a lost state directory would be taken for a new one, and replaced with an empty database",
                 format!("create that file, with the one line {}", state_dir.display()),
-            ),
-            Self::CommitsNotDurable { risk } => (
-                "commits-not-durable",
-                format!("PostgreSQL can lose commits: {risk}"),
-                status_text::MAKE_DURABLE.into(),
-            ),
-            Self::RevocationListsSkipped { dtas } => (
-                "revocation-lists-skipped",
+            )
+            .because(format_args!("the verifier cannot write {}", marker.display())),
+            Self::CommitsNotDurable { risk } => DegradedReport::new(
+                kind,
+                Warn,
+                "PostgreSQL can lose commits",
+                status_text::MAKE_DURABLE,
+            )
+            .because(risk),
+            Self::RevocationListsSkipped { dtas } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "sign-ins were resumed after a restore without the revocation list of {}, so a revoked device may \
                      sign in",
                     dtas.join(", ")
                 ),
-                "have the D-TA's operators start and unlock it; the verifier keeps asking for the list".into(),
+                "have the D-TA's operators start and unlock it; the verifier keeps asking for the list",
             ),
-            Self::RequestsUnattributed { warning } => (
-                "requests-unattributed",
-                warning.clone(),
+            Self::RequestsUnattributed { warning } => DegradedReport::new(
+                kind,
+                Warn,
+                warning,
                 "compare your enrolments with the numbers of shares and revocations that `dta request log` reports, \
-                 and then run `dta login acknowledge`"
-                    .into(),
+                 and then run `dta login acknowledge`",
             ),
-            Self::AccessNotRevoked { reason } => (
-                "access-not-revoked",
-                format!("tokens and invitations that the new settings no longer allow are not revoked yet: {reason}"),
-                "fix that error; the verifier keeps trying".into(),
+            Self::AccessNotRevoked { reason } => DegradedReport::new(
+                kind,
+                Warn,
+                "tokens and invitations that the new settings no longer allow are not revoked yet",
+                "fix that error; the verifier keeps trying",
+            )
+            .because(reason),
+            Self::SettingsNotEnforced => DegradedReport::new(
+                kind,
+                Warn,
+                "no other verifier has confirmed this verifier's settings, so removed keys may still open the database",
+                "check verifier.toml on this machine, and reload the verifier",
             ),
-            Self::SettingsNotEnforced => (
-                "settings-not-enforced",
-                "no other verifier has confirmed this verifier's settings, so removed keys may still open the database"
-                    .into(),
-                "check verifier.toml on this machine, and reload the verifier".into(),
-            ),
-            Self::ApplicationsNotSaved { reason } => (
-                "applications-not-saved",
-                format!(
-                    "a rollback of the database could bring back removed applications and old secrets: cannot save \
-                     the applications: {reason}"
-                ),
-                "check that `state_dir` is writable, and that its disk has free space; the verifier keeps trying".into(),
-            ),
-            Self::DevicesUnreviewed { users } => (
-                DEVICES_UNREVIEWED,
+            Self::ApplicationsNotSaved { reason } => DegradedReport::new(
+                kind,
+                Warn,
+                "a rollback of the database could bring back removed applications and old secrets",
+                "check that `state_dir` is writable, and that its disk has free space; the verifier keeps trying",
+            )
+            .because(format_args!("cannot save the applications: {reason}")),
+            Self::DevicesUnreviewed { users } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "a device that was added from a revoked one may be an attacker's, and can still sign in for {}",
                     pluralise(*users, "user")
                 ),
                 "`dta user list` marks them with `to review`; ask each owner, and then run `dta user keep` or \
-                 `dta user revoke` for the device"
-                    .into(),
+                 `dta user revoke` for the device",
             ),
-            Self::LogoutsFailing { apps } => (
-                "logouts-failing",
+            Self::LogoutsFailing { apps } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "back-channel logouts to {} are failing, so signed-out and disabled users stay signed in there",
                     apps.join(", ")
                 ),
-                "`dta user events` shows why; fix the application or its address. The verifier keeps trying for a day"
-                    .into(),
+                "`dta user events` shows why; fix the application or its address. The verifier keeps trying for a day",
             ),
-            Self::LogoutsGivenUp { count } => (
-                "logouts-given-up",
+            Self::LogoutsGivenUp { count } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "gave up {}, so signed-out and disabled users may still be signed in at an application",
                     pluralise(*count, "back-channel logout")
                 ),
                 "end the sessions that `dta user events` lists as `logout-dropped` in their applications, and then run \
-                 `dta login acknowledge`"
-                    .into(),
+                 `dta login acknowledge`",
             ),
-            Self::EmailsFailing { count } => (
-                "emails-failing",
+            Self::EmailsFailing { count } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "`mail_command` has not accepted {}, so users may not hear of new devices on their accounts",
                     pluralise(*count, "email")
                 ),
-                "the verifier's log shows why; fix the command or the mail server. The verifier keeps trying for a week"
-                    .into(),
+                "the verifier's log shows why; fix the command or the mail server. The verifier keeps trying for a week",
             ),
-            Self::EmailsGivenUp { count } => (
-                "emails-given-up",
+            Self::EmailsGivenUp { count } => DegradedReport::new(
+                kind,
+                Warn,
                 format!(
                     "gave up {}, so users may not have heard of new devices on their accounts",
                     pluralise(*count, "email")
                 ),
                 "ask the users that `dta user events` lists with `mail-dropped` to check their devices, and then run \
-                 `dta login acknowledge`"
-                    .into(),
+                 `dta login acknowledge`",
             ),
-            Self::MailCommandFailing => (
-                "mail-command-failing",
-                "no email is going out, so invitations do not arrive: `mail_command` keeps failing".into(),
+            Self::MailCommandFailing => DegradedReport::new(
+                kind,
+                Warn,
+                "no email is going out, so invitations do not arrive",
                 "the verifier's log shows why; fix the command or the mail server. This ends with the next email that \
-                 is accepted, or with a reload"
-                    .into(),
+                 is accepted, or with a reload",
+            )
+            .because("`mail_command` keeps failing"),
+            Self::SmsFailing => DegradedReport::new(
+                kind,
+                Warn,
+                "`sms_command` did not accept the last text message",
+                "the verifier's log shows why; fix the command, and then send a message or reload the verifier",
             ),
-            Self::SmsFailing => (
-                "sms-failing",
-                "`sms_command` did not accept the last text message".into(),
-                "the verifier's log shows why; fix the command, and then send a message or reload the verifier".into(),
-            ),
-            Self::SecretFileShared(error) => (
-                "secret-file-shared",
-                error.to_string(),
-                error.remedy().unwrap_or_default().to_string(),
-            ),
-            Self::ProofNotRequired => (
-                "proof-not-required",
+            Self::SecretFileShared(error) => DegradedReport::new(
+                kind,
+                Warn,
+                "a secret of the verifier may be open to other users",
+                error.remedy().unwrap_or_default(),
+            )
+            .because(error),
+            Self::ProofNotRequired => DegradedReport::new(
+                kind,
+                Warn,
                 "sign-ins are accepted without the device's identity proof (proof of x). Any account can therefore \
-                 test ten PIN guesses a month against a stolen device token"
-                    .into(),
-                "once your own programs send the proof, remove `require_proof = false`, and reload".into(),
+                 test ten PIN guesses a month against a stolen device token",
+                "once your own programs send the proof, remove `require_proof = false`, and reload",
             ),
-            Self::PermitsOff => (
-                "permits-off",
-                "sign-ins need no time permit, so the D-TAs cannot stop a device or the login service".into(),
-                "when the D-TAs are back, remove `permits = \"off\"` from verifier.toml, and reload".into(),
+            Self::PermitsOff => DegradedReport::new(
+                kind,
+                Warn,
+                "sign-ins need no time permit, so the D-TAs cannot stop a device or the login service",
+                "when the D-TAs are back, remove `permits = \"off\"` from verifier.toml, and reload",
             ),
-        };
-
-        DegradedReport {
-            condition: condition.to_owned(),
-            level: match self {
-                Self::RolledBack(_) => DegradedLevel::Fail,
-                _ => DegradedLevel::Warn,
-            },
-            message,
-            remedy,
         }
     }
 }
 
 impl VerifierStatus {
-    /// The conditions that the verifier has sent, and those that the other members imply. A verifier of release 0.8.0
-    /// or earlier sends only those members, and the commands of a later release run beside it during an upgrade.
-    pub fn conditions(&self) -> Vec<DegradedReport> {
+    /// The conditions that the other members imply.
+    fn implied_conditions(&self) -> Vec<VerifierCondition> {
         let mut implied = Vec::from_iter(self.counts.rollback.map(VerifierCondition::RolledBack));
         if let Some(logs) = &self.logs
             && let Some(warning) = status_text::unattributed_warning(&logs.findings)
@@ -246,16 +245,7 @@ impl VerifierStatus {
         {
             implied.push(VerifierCondition::CommitsNotDurable { risk });
         }
-
-        let mut all = Vec::from_iter(implied.iter().map(VerifierCondition::report));
-        all.retain(|one| {
-            !self
-                .degraded
-                .iter()
-                .any(|sent| sent.condition == one.condition)
-        });
-        all.extend_from_slice(&self.degraded);
-        all
+        implied
     }
 
     /// The conditions about notifications that were given up, which `dta login acknowledge` ends.
@@ -276,14 +266,14 @@ impl VerifierStatus {
 impl VerifierContext {
     /// Every condition that holds right now. This blocks.
     pub(super) fn degraded(&self, status: &VerifierStatus) -> login::Result<Vec<DegradedReport>> {
-        let mut found = self.with_login(conditions_in_database)?;
+        let mut found = status.implied_conditions();
+        found.extend(self.with_login(conditions_in_database)?);
         found.extend(self.verifier.enforcement_conditions());
         found.extend(self.conditions_of_this_machine(status));
 
         Ok([
-            status.conditions(),
-            status.undelivered_conditions(),
             found.iter().map(VerifierCondition::report).collect(),
+            status.undelivered_conditions(),
             self.verifier.file.degraded(),
             self.loaded.customer_file.degraded(),
         ]

@@ -15,6 +15,7 @@ mod dta_logs;
 mod enforcement;
 mod enrolment_outage;
 mod forwarded_request;
+pub mod health;
 pub mod help_desk;
 mod jobs;
 mod mail_health;

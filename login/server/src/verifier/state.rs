@@ -32,13 +32,13 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::cluster_sync::{ClusterSyncState, ClusterSyncTrigger, OTHER_KEY_REASON};
+use super::cluster_sync::{ClusterSyncState, ClusterSyncTrigger};
 use super::config::{Config, LoadedVerifierConfig};
 use super::database;
-use super::degraded::ROLLED_BACK;
 use super::dta_health::DtaHealthSummary;
 use super::dta_logs::{DtaLogsStatus, UncheckedDtaLog};
 use super::enrolment_outage::EnrolmentProbes;
+use super::health::NotServingReason;
 use super::permits_and_shares::PermitOutage;
 use super::revocations::RevocationSyncState;
 use super::shared_address::SharedAddressDetector;
@@ -114,6 +114,7 @@ pub(super) struct VerifierContext {
     pub(super) is_relayed: bool,
 }
 
+/// The facts that a verifier reports. [`Self::checks`] says what they mean.
 #[derive(Serialize, Deserialize)]
 pub struct VerifierStatus {
     #[serde(flatten)]
@@ -145,7 +146,6 @@ pub struct VerifierStatus {
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<LoginClusterStatus>,
-    /// Read it through [`Self::conditions`], because a verifier of an earlier release reports none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded: Vec<DegradedReport>,
 }
@@ -331,18 +331,24 @@ impl VerifierServer {
 
     pub(super) fn last_health(&self) -> IssuingHealth {
         let reasons = [
-            (self.store_failed.load(Ordering::Relaxed), "database"),
-            (self.has_wrong_key(), OTHER_KEY_REASON),
-            (self.is_halted.load(Ordering::Relaxed), ROLLED_BACK),
+            (
+                self.store_failed.load(Ordering::Relaxed),
+                NotServingReason::Database,
+            ),
+            (self.has_wrong_key(), NotServingReason::SigningKey),
+            (
+                self.is_halted.load(Ordering::Relaxed),
+                NotServingReason::RolledBack,
+            ),
             (
                 !lock(&self.revocation_sync).knows_revocations(),
-                "revocations-unknown",
+                NotServingReason::RevocationsUnknown,
             ),
         ];
         IssuingHealth::from_reason(
             reasons
                 .into_iter()
-                .find_map(|(holds, reason)| holds.then_some(reason)),
+                .find_map(|(holds, reason)| holds.then_some(reason.into())),
         )
     }
 }
@@ -420,7 +426,7 @@ impl VerifierContext {
             // A failure is logged, and stays in `store_failed`.
             Ok(Ok(_)) => self.verifier.last_health(),
             _ if commits() != before => self.verifier.last_health(),
-            _ => IssuingHealth::from_reason(Some("database")),
+            _ => IssuingHealth::from_reason(Some(NotServingReason::Database.into())),
         }
     }
 

@@ -1,32 +1,20 @@
 //! A [`super::VerifierStatus`] in words, for the command line and the console.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use login::cluster_members::ClusterMember;
 use login::dta_logs::{DtaLogFindings, UnknownDtaRequest};
 use login::email::format_time;
-use login::imports::LastImport;
 use login::{PostgresDurability, RollbackAlarm, Seconds};
 
 use super::{DtaCustomerAccount, VerifierStatus};
-
-pub const FEW_LISTS: &str = "too few D-TAs have sent their revocation lists since start-up, so some revocations may be missing";
-pub const NO_LOSS: &str = "each commit waits for a standby";
-pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
 pub const GET_NEW_KEYS: &str = "have every D-TA's operator run `dta customer suspend` for the login service now. Then run `dta login request \
     --new-keys`, and pass the D-TAs' answer files to `dta login change --stolen` (docs/guide/login/new-key.md)";
 pub const UNLESS_MOVED: &str = "However, if the login service was moved or restored, its old machine (possibly this one) may still be running. In \
     that case switch the old machine off first, and do not restore it (docs/reference/operations/troubleshooting.md). \
     If you know who has made these requests, run `dta login acknowledge`";
-
-pub const LIST_THE_PROXY: &str = "if that is a proxy or load balancer, have it set X-Forwarded-For, and list it under `behind` in portal.toml";
-
-pub fn shared_address_hint(address: std::net::IpAddr) -> String {
-    format!(
-        "all recent sign-ins came from {address}, so address checks and rate limits cannot tell callers apart"
-    )
-}
 
 /// The commands that lead from an alarm to new keys, each with the machine on which it runs.
 pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> {
@@ -63,9 +51,7 @@ pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> 
 
 /// The alarm about the requests that the login has not made, if there are any.
 pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
-    let keys = std::collections::BTreeSet::from_iter(
-        findings.unknown.iter().map(|one| one.keyid.as_str()),
-    );
+    let keys = BTreeSet::from_iter(findings.unknown.iter().map(|one| one.keyid.as_str()));
     let keys = String::from_iter(keys.into_iter().flat_map(|keyid| [" ", keyid]));
     let count = Some(findings.unacknowledged()).filter(|count| *count > 0)?;
     let requests = if count == 1 { "request" } else { "requests" };
@@ -136,27 +122,10 @@ pub const HAVE_IT_SUSPENDED: &str =
     "have each operator run `dta customer suspend`, and then run `dta login acknowledge`";
 
 /// The warning about old customers that may still be served, if it is open.
-pub fn unsuspended_warning(findings: &DtaLogFindings) -> Option<String> {
-    let customers = Vec::from_iter(findings.unsuspended.iter().map(String::as_str)).join(", ");
+pub fn unsuspended_warning(customers: &BTreeSet<String>) -> Option<String> {
+    let customers = Vec::from_iter(customers.iter().map(String::as_str)).join(", ");
     (!customers.is_empty())
         .then(|| format!("the old keys may still work, as the customer {customers}"))
-}
-
-/// What keeps the login from noticing a copy of its key, as far as somebody should know it.
-pub fn unchecked_log_warnings(logs: &super::DtaLogsStatus) -> Vec<String> {
-    let overdue = logs.unchecked.iter().filter(|(_, one)| one.is_overdue());
-    overdue
-        .map(|(dta, one)| unchecked_log_warning(dta, one))
-        .collect()
-}
-
-/// The warning about one D-TA whose log is overdue for a check.
-pub fn unchecked_log_warning(dta: &str, unchecked: &super::UncheckedDtaLog) -> String {
-    format!(
-        "the log of {dta} has not been checked since {}: {}",
-        format_time(unchecked.since),
-        unchecked.why
-    )
 }
 
 /// The login's state in a word.
@@ -189,7 +158,7 @@ pub fn permits(status: &VerifierStatus) -> Option<String> {
 }
 
 /// What is wrong with this verifier, if anything.
-pub fn verifier_warning(member: &ClusterMember) -> Option<String> {
+pub(super) fn verifier_warning(member: &ClusterMember) -> Option<String> {
     let idle = (member.reason.iter()).map(|reason| format!("refuses all requests ({reason})"));
     let differs = (!member.differs_in.is_empty()).then(|| {
         format!(
@@ -201,17 +170,8 @@ pub fn verifier_warning(member: &ClusterMember) -> Option<String> {
     (!all.is_empty()).then(|| format!("{} {}", member.name, all.join(", and ")))
 }
 
-/// Why people who have left may still be enabled, if they may.
-pub fn import_warning(last: &LastImport) -> Option<String> {
-    match (last.due.filter(|_| last.overdue), &last.failure) {
-        (Some(due), _) => Some(format!("overdue since {}", format_time(due))),
-        (None, Some(_)) => Some(format!("failed at {}", format_time(last.at))),
-        (None, None) => None,
-    }
-}
-
 /// What PostgreSQL can lose with these settings, if anything.
-pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> {
+pub(super) fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> {
     match durability {
         PostgresDurability { fsync: false, .. } => {
             Some("fsync is off, so a power cut can lose any data")
@@ -234,23 +194,10 @@ pub fn durability_risk(durability: &PostgresDurability) -> Option<&'static str> 
 }
 
 /// The remedy for a [`durability_risk`].
-pub const MAKE_DURABLE: &str = "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/reference/login/several-machines.md)";
+pub(super) const MAKE_DURABLE: &str = "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/reference/login/several-machines.md)";
 
 /// The [`durability_risk`], if a commit can be lost. A missing standby only stops the sign-ins.
-pub fn risk_of_lost_commits(durability: &PostgresDurability) -> Option<&'static str> {
+pub(super) fn risk_of_lost_commits(durability: &PostgresDurability) -> Option<&'static str> {
     let is_asynchronous = !durability.synchronous && durability.standbys > 0;
     durability_risk(durability).filter(|_| !durability.fsync || is_asynchronous)
-}
-
-/// What a group's number of spare parties means.
-pub fn describe_spare(spare: i32) -> String {
-    match spare {
-        ..0 => format!(
-            "too few D-TAs are available: nobody can enrol without {} more",
-            -spare
-        ),
-        0 => "tolerates no more outages".to_owned(),
-        1 => "tolerates 1 more outage".to_owned(),
-        _ => format!("tolerates {spare} more outages"),
-    }
 }

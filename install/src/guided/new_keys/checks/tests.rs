@@ -32,7 +32,7 @@ fn refusal_to_change(changes: &Value, is_stolen: bool) -> Option<String> {
 fn a_verifier_with_another_signing_key_or_an_incomplete_state_changes_no_keys() {
     assert_eq!(refusal_to_change(&json!({}), false), None);
     for (changes, refusal) in [
-        (json!({ "reason": OTHER_KEY_REASON }), "signing key differs"),
+        (json!({ "reason": "signing-key" }), "signing key differs"),
         (json!({ "logs": null }), "runs an earlier release"),
         (
             json!({ "waiting_for": ["east"] }),
@@ -140,7 +140,7 @@ fn a_change_of_keys_checks_the_verifier_and_the_answers_and_takes_an_alarm_for_a
     };
 
     assert_refused(
-        check(json!({ "reason": OTHER_KEY_REASON }), "shop-2"),
+        check(json!({ "reason": "signing-key" }), "shop-2"),
         "signing key differs",
     );
     assert_refused(
