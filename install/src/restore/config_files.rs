@@ -11,7 +11,9 @@ use std::path::Path;
 use base::Result;
 use cli_support::instance_files::create_error;
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER};
+use cli_support::{
+    Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER, VERIFIER_USER,
+};
 
 use crate::backup::{BackedUpFile, ConfigBackup, PathRewrites};
 
@@ -48,7 +50,10 @@ impl<'a> FileAccess<'a> {
         // A login service's modes and owners can be trusted, because only its own root could encrypt to the recovery
         // key.
         if kind == InstanceKind::Login {
-            return access(&entry.user, &entry.group, entry.mode & 0o755);
+            // The verifier refuses a secret of its own that a group can read.
+            let is_secret = entry.user == VERIFIER_USER && content.is_some() && !is_public;
+            let allowed = if is_secret { 0o700 } else { 0o755 };
+            return access(&entry.user, &entry.group, entry.mode & allowed);
         }
 
         // Every service must reach its settings and the certificates, and the nightly backup reads them all.
@@ -234,6 +239,13 @@ mod tests {
                 "root",
                 0o666,
                 "root:root 0644",
+            ),
+            (
+                InstanceKind::Login,
+                "server-share",
+                "dta-verifier",
+                0o640,
+                "dta-verifier:dta-verifier 0600",
             ),
         ] {
             let entry = serde_json::json!({ "path": path, "user": user, "group": user, "mode": mode, "content": { "text": "" } });

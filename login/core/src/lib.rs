@@ -47,7 +47,6 @@ pub mod ids;
 mod jobs;
 pub mod name_normalisation;
 pub mod outbox;
-mod private_files;
 mod proof;
 mod quotas;
 mod records;

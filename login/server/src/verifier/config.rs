@@ -320,6 +320,14 @@ impl Config {
             .chain(self.database.iter().flat_map(|it| &it.password_file))
     }
 
+    /// Refuses a secret file that its group can use.
+    pub(super) fn ensure_secrets_private(&self) -> Result {
+        for path in self.secret_files() {
+            files::check_secret_permissions(path)?;
+        }
+        Ok(())
+    }
+
     /// The files that hold the login's keys, or pin those of its D-TAs.
     pub fn key_files(&self) -> Result<Vec<PathBuf>> {
         let previous = self

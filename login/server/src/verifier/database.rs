@@ -42,6 +42,7 @@ pub(super) fn open(
 ) -> Result<(LoginDatabase, DatabaseStartupState)> {
     let directory = &loaded.config.state_dir;
     server_support::file_ownership::refuse_root_in(directory)?;
+    loaded.config.ensure_secrets_private()?;
     // `dta app` has this lock while it uses the state directory in a stopped verifier's place.
     let _turn = path.canonicalize().and_then(|path| {
         let files = fs::File::open(path.with_file_name(""))?;
@@ -78,25 +79,7 @@ pub(super) fn open(
         DatabaseStartupState::OlderCopy => warn_of_older_copy(),
     }
 
-    check_secret_files(&database, loaded)?;
     Ok((database, found))
-}
-
-/// Refuses a secret file that its group can use. A login that an earlier release has set up only gets a warning, because
-/// it used to start.
-pub(super) fn check_secret_files(
-    database: &LoginDatabase,
-    loaded: &LoadedVerifierConfig,
-) -> Result {
-    let files = loaded.config.secret_files();
-    for error in files.filter_map(|path| files::check_secret_permissions(path).err()) {
-        let login = LoginContext::new(database, &loaded.settings, "").map_err(add_remedy)?;
-        if login.requires_private_files().map_err(add_remedy)? {
-            return Err(error.into());
-        }
-        tracing::warn!(remedy = error.remedy(), "{error}");
-    }
-    Ok(())
 }
 
 /// For a command while this machine's verifier is stopped: notes its request in the database itself.
@@ -141,7 +124,7 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
         } else {
             StateDirHistory::None
         };
-        let (database, found) = LoginDatabase::open(
+        let (database, _) = LoginDatabase::open(
             location,
             &loaded.settings,
             now(),
@@ -149,10 +132,6 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
             &own_name(&loaded),
         )
         .map_err(add_remedy)?;
-        if matches!(found, DatabaseStartupState::Created) {
-            let login = LoginContext::new(&database, &loaded.settings, "").map_err(add_remedy)?;
-            login.require_private_files().map_err(add_remedy)?;
-        }
         database.truncate_wal().map_err(add_remedy)?;
     }
 

@@ -301,7 +301,7 @@ impl VerifierServer {
     pub(super) fn read_again(&self) -> Result<(LoadedVerifierConfig, Vec<String>)> {
         let reread = self.file.reload()?;
         let loaded = LoadedVerifierConfig::new(reread.config)?;
-        database::check_secret_files(&self.database, &loaded)?;
+        loaded.config.ensure_secrets_private()?;
         Ok((loaded, reread.needs_restart))
     }
 
