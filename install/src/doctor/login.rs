@@ -37,8 +37,6 @@ impl InstanceChecker<'_> {
         config: &login_console::Config,
         verifier: Option<&verifier::Config>,
     ) {
-        const OWN_USER_REMEDY: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
-
         self.check_public_certificate(ServerRole::Console);
         self.check_degraded(
             ServerRole::Console,
@@ -107,16 +105,14 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Console,
                 what,
-                OWN_USER_REMEDY,
+                "run it as the user dta-console, as the package's unit does",
             );
         } else if verifier.help_desk.is_none() {
-            // Without units, a console that is started as the verifier's user still works.
-            let level = user.map_or(FindingLevel::Warn, |_| FindingLevel::Fail);
             self.record(
-                level,
+                FindingLevel::Fail,
                 DoctorTopic::Console,
                 "verifier.toml has no `[help_desk]`",
-                OWN_USER_REMEDY,
+                "add that table (docs/guide/login/console.md), and reload the verifier",
             );
         } else if let Some(user) = user
             && verifier

@@ -36,8 +36,7 @@ use std::time::Duration;
 use base::error::failed;
 use base::{Error, ExitKind, Result};
 use listener::ConnectionSettings;
-use login::settings::{HelpDesk, Origin};
-use login_server::verifier::help_desk::socket_beside;
+use login::settings::Origin;
 use serde::Deserialize;
 use server_support::certificates::{CertificateRequirements, ReloadingTlsConfig};
 use server_support::config_in_effect::ConfigInEffect;
@@ -48,7 +47,6 @@ use server_support::tcp_listeners::InheritedListeners;
 use server_support::tls::{MinTlsVersion, PublicTlsConfig};
 
 use self::sessions::ConsoleServer;
-use self::verifier_client::VerifierClient;
 
 const MAX_CONNECTIONS: u32 = 256;
 
@@ -63,13 +61,9 @@ pub struct Config {
     issuer: Origin,
     client_id: Option<String>,
     pub ca_file: Option<PathBuf>,
-    verifier_socket: Option<PathBuf>,
+    verifier_socket: PathBuf,
     pub monitor_listen: Option<SocketAddr>,
     pub monitor_callers: Option<Vec<IpRange>>,
-    /// `group` and `operator_socket` come from older releases, whose console made its own decisions and used the
-    /// operator socket.
-    group: Option<String>,
-    operator_socket: Option<PathBuf>,
 }
 
 impl Config {
@@ -81,10 +75,12 @@ impl Config {
             &mut config.tls_cert,
             &mut config.tls_key,
             &mut config.ca_file,
-            &mut config.verifier_socket,
-            &mut config.operator_socket,
         ];
-        for path in paths.into_iter().flatten() {
+        for path in paths
+            .into_iter()
+            .flatten()
+            .chain([&mut config.verifier_socket])
+        {
             *path = file.with_file_name("").join(&*path);
         }
 
@@ -93,37 +89,12 @@ impl Config {
             config.monitor_listen,
             config.monitor_callers.as_deref(),
         )?;
-        config.verifier()?;
         Ok(config)
     }
 
     /// The application that stands for the console at the login.
     pub fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or("console")
-    }
-
-    fn verifier(&self) -> Result<VerifierClient> {
-        let beside = || self.operator_socket.as_deref().map(socket_beside);
-        let socket = self
-            .verifier_socket
-            .clone()
-            .or_else(beside)
-            .ok_or_else(|| {
-                Error::new(ExitKind::Usage, "console.toml has no `verifier_socket`").remedy_is(
-                    "set it to console.sock, which is beside the verifier's operator socket",
-                )
-            })?;
-
-        let claimed = self.group.clone().map(|group| HelpDesk {
-            group,
-            application: self.client_id().to_owned(),
-            protected_groups: Vec::new(),
-            admin_group: None,
-        });
-        Ok(VerifierClient {
-            socket,
-            legacy_help_desk: claimed,
-        })
     }
 }
 

@@ -208,7 +208,9 @@ impl ConsoleServer {
                 config.url.clone(),
                 config.ca_file.as_deref(),
             )?,
-            verifier: config.verifier()?,
+            verifier: VerifierClient {
+                socket: config.verifier_socket.clone(),
+            },
             sessions: Mutex::default(),
         })
     }

@@ -8,9 +8,8 @@ use base::error::{failed, refused};
 use http::Request;
 use http::header::AUTHORIZATION;
 use login::SecretText;
-use login::settings::HelpDesk;
 use login_server::verifier::help_desk::{HelpDeskRequest, HelpDeskRequestBody, NEEDS_PIN_STATUS};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use server_support::http::exchange;
 use tokio::net::UnixStream;
 
@@ -21,9 +20,6 @@ const MAX_REPLY_LEN: usize = 8 << 20;
 #[derive(Clone)]
 pub(crate) struct VerifierClient {
     pub(crate) socket: PathBuf,
-    /// What an older `console.toml` says of the help desk. The verifier trusts it only if the console runs as the
-    /// verifier's own user.
-    pub(crate) legacy_help_desk: Option<HelpDesk>,
 }
 
 /// Why the verifier has not carried out a request.
@@ -68,7 +64,7 @@ impl VerifierClient {
 
         let sent = HelpDeskRequestBody {
             order: help_desk_request,
-            help_desk: self.legacy_help_desk.clone(),
+            help_desk: IgnoredAny,
         };
         let request = Request::post("/")
             .header(AUTHORIZATION, format!("Bearer {}", token.0))

@@ -866,9 +866,7 @@ impl<'s> LoginContext<'s> {
                 let is_member =
                     |member: User| self.is_still_a_member(&member, invited_by, made_with);
 
-                // A console that runs as the verifier's user may have named the group, so the settings can lack it.
-                let desk = self.settings.help_desk.as_ref();
-                let reaches = desk.map_or(!user.is_in(group), |desk| {
+                let reaches = self.settings.help_desk.as_ref().is_some_and(|desk| {
                     desk.application == *app
                         && (desk.admin_group.as_deref() == Some(group)
                             || (desk.group == group && desk.protected_group_of(user).is_none()))

@@ -15,7 +15,7 @@ use super::AccessFlow;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, InvitedBy, SessionId, UserId};
 use crate::records::{DeviceRecord, DeviceState, SingleUseCode, User};
-use crate::settings::{HelpDesk, RegisteredApp};
+use crate::settings::RegisteredApp;
 use crate::store::{CodeSelector, SessionSelector};
 use crate::{LoginContext, Result, quotas};
 
@@ -113,7 +113,7 @@ impl LoginContext<'_> {
     /// Ends the power of the addresses that a member gave by a group which no longer lets that member into the console.
     fn end_lost_tenures(&self, old: &User, new: &User) -> Result<()> {
         let desk = self.settings.help_desk.as_ref();
-        // Without `[help_desk]`, a console that runs as the verifier's user may have named any group.
+        // Without `[help_desk]`, any group may be the one by which this user once entered addresses.
         if desk.is_some_and(|desk| desk.protected_group_of(old).is_none()) {
             return Ok(());
         }
@@ -171,11 +171,8 @@ impl LoginContext<'_> {
         self.apply_app_group_changes(before)
     }
 
-    /// After a reload: ends the invitations that the help desk could make `before`, and can make no more.
-    pub fn apply_help_desk_change(&self, before: Option<&HelpDesk>) -> Result<()> {
-        // `is_code_valid` can accept a member's invitation without `[help_desk]`, so the removal of that table needs
-        // its own check.
-        let is_gone = before.is_some() && self.settings.help_desk.is_none();
+    /// After a reload: ends the invitations that the help desk can make no more.
+    pub fn apply_help_desk_change(&self) -> Result<()> {
         for code in self.store.single_uses_by_members(None)? {
             self.with_user_lock(code.user, |_| {
                 let holds = self
@@ -183,7 +180,7 @@ impl LoginContext<'_> {
                     .find_user(code.user)?
                     .map(|user| self.is_code_valid(&code, &user));
                 match holds.transpose()? {
-                    Some(true) if !is_gone => Ok(()),
+                    Some(true) => Ok(()),
                     _ => self.store.end_codes(CodeSelector::One(&code)),
                 }
             })?;

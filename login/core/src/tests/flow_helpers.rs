@@ -182,7 +182,7 @@ impl LoginFixture {
                 .unwrap(),
         );
         self.login().apply_app_changes(&before).unwrap();
-        self.login().apply_help_desk_change(None).unwrap();
+        self.login().apply_help_desk_change().unwrap();
     }
 
     pub(super) fn sign_in_at(&self, browser: &mut BrowserCookies, phone: &TestPhone) -> Result<()> {

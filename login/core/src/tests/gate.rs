@@ -197,11 +197,7 @@ fn a_members_invitation_holds_only_under_the_help_desk_that_made_it() {
         fixture.login().read_invitation(&code),
         LoginRefusal::UnknownCode,
     );
-
-    // The console of an earlier release's files names the group itself.
     fixture.settings.help_desk = None;
-    fixture.login().read_invitation(&code).unwrap();
-    rewrite_user(&fixture, kim, |user| user.groups = vec!["desk".to_owned()]);
     assert_refusal(
         fixture.login().read_invitation(&code),
         LoginRefusal::UnknownCode,

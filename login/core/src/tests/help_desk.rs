@@ -132,16 +132,10 @@ fn a_reload_that_takes_the_help_desks_right_ends_its_invitations_for_good() {
         let code = hedy.invite(&fixture, kim).unwrap();
         let apps = fixture.settings.apps.clone();
         let desk = fixture.settings.help_desk.clone();
-        fixture
-            .login()
-            .apply_help_desk_change(desk.as_ref())
-            .unwrap();
+        fixture.login().apply_help_desk_change().unwrap();
         fixture.login().read_invitation(&code).unwrap();
         change(&mut fixture.settings);
-        fixture
-            .login()
-            .apply_help_desk_change(desk.as_ref())
-            .unwrap();
+        fixture.login().apply_help_desk_change().unwrap();
         (fixture.settings.apps, fixture.settings.help_desk) = (apps, desk);
         assert_refusal(
             fixture.login().read_invitation(&code),

@@ -175,9 +175,7 @@ impl VerifierServer {
                 false => (&[][..], &earlier[..]),
             };
             cluster_state.apps.note_unenforced(own);
-            cluster_state
-                .pending
-                .note_change(outdated, before.help_desk.as_ref());
+            cluster_state.pending.note_change(outdated);
         }
         // The file has a MAC under each key, so a reload writes it too.
         if is_fresh || cluster_state.apps != known {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
-use login::settings::{HelpDesk, RegisteredApp};
+use login::settings::RegisteredApp;
 use login::{LoginContext, Result};
 use sql::block_in_place;
 use tokio::time::sleep;
@@ -31,24 +31,12 @@ pub(super) struct PendingEnforcement {
 #[derive(Clone)]
 struct SettingsChange {
     at: Instant,
-    help_desk_before: Option<HelpDesk>,
 }
 
 impl PendingEnforcement {
-    pub(super) fn note_change(
-        &mut self,
-        outdated_apps: &[RegisteredApp],
-        help_desk_before: Option<&HelpDesk>,
-    ) {
+    pub(super) fn note_change(&mut self, outdated_apps: &[RegisteredApp]) {
         self.outdated_apps.extend_from_slice(outdated_apps);
-        let earlier = self
-            .settings
-            .take()
-            .and_then(|change| change.help_desk_before);
-        self.settings = Some(SettingsChange {
-            at: Instant::now(),
-            help_desk_before: earlier.or_else(|| help_desk_before.cloned()),
-        });
+        self.settings = Some(SettingsChange { at: Instant::now() });
     }
 }
 
@@ -84,9 +72,9 @@ impl VerifierServer {
         let mut login = LoginContext::new(&self.database, &settings, "")?;
         login.apply_app_changes(&own)?;
         login.apply_app_group_changes(&outdated)?;
-        if let Some(change) = &change {
+        if change.is_some() {
             login.adopt_keys()?;
-            login.apply_help_desk_change(change.help_desk_before.as_ref())?;
+            login.apply_help_desk_change()?;
         }
         drop(login);
 
@@ -171,7 +159,6 @@ mod tests {
         let mut state = ClusterSyncState::new(KnownApps::default());
         state.pending.settings = Some(SettingsChange {
             at: Instant::now() - ROLL_OUT_WINDOW - Duration::from_secs(1),
-            help_desk_before: None,
         });
         let is_unconfirmed = |state: &ClusterSyncState| {
             state
@@ -182,7 +169,7 @@ mod tests {
         };
         assert!(is_unconfirmed(&state));
 
-        state.pending.note_change(&[], None);
+        state.pending.note_change(&[]);
         assert!(!is_unconfirmed(&state));
     }
 }

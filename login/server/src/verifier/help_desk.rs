@@ -10,6 +10,7 @@ use login::ids::InvitedBy;
 use login::imports::ImportChanges;
 use login::settings::HelpDesk;
 use login::{Error, EventFilter, LoginRefusal, Result, Seconds, SecretText, UserFilter};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::administration;
@@ -28,8 +29,9 @@ pub const NEEDS_PIN_STATUS: u16 = 428;
 #[serde(deny_unknown_fields)]
 pub struct HelpDeskRequestBody {
     pub order: HelpDeskRequest,
-    /// Stands in for `[help_desk]` of `verifier.toml`, but only for a caller that could use the operator socket anyway.
-    pub help_desk: Option<HelpDesk>,
+    /// A console of 0.9.0 sends this member.
+    #[serde(default, skip_serializing)]
+    pub help_desk: IgnoredAny,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -105,17 +107,15 @@ pub(super) type HelpDeskRefusal = (u16, String);
 
 pub(super) async fn answer(
     verifier: &Arc<VerifierServer>,
-    is_an_operator: bool,
     token: Option<SecretText>,
     body: &[u8],
 ) -> std::result::Result<LoginOperatorResponse, HelpDeskRefusal> {
-    let HelpDeskRequestBody { order: request, help_desk } = serde_json::from_slice(body).map_err(|_| {
+    let HelpDeskRequestBody { order: request, .. } = serde_json::from_slice(body).map_err(|_| {
         let text = "the verifier does not recognise this command; restart the verifier and the console after an upgrade";
         (500, text.to_owned())
     })?;
 
-    let configured = verifier.context("").loaded.settings.help_desk.clone();
-    let desk = configured.or(help_desk.filter(|_| is_an_operator));
+    let desk = verifier.context("").loaded.settings.help_desk.clone();
     let desk = desk.ok_or((500, "verifier.toml has no `[help_desk]`".to_owned()))?;
     let token = token.ok_or((401, String::new()))?;
     let credentials = MemberCredentials {

@@ -240,13 +240,11 @@ async fn serve_operator(verifier: Arc<VerifierServer>, stream: UnixStream) {
 
 async fn serve_console(verifier: Arc<VerifierServer>, stream: UnixStream) {
     let users = verifier.context("").loaded.config.console_users();
-    let uid = match AllowedUsers::with_own_user(&users).admit(&stream) {
-        Ok(uid) => uid,
-        Err(error) => return tracing::warn!(%error, "refused a console; see `help_desk.users`"),
-    };
+    if let Err(error) = AllowedUsers::with_own_user(&users).admit(&stream) {
+        return tracing::warn!(%error, "refused a console; see `help_desk.users`");
+    }
 
     let verifier = &verifier;
-    let is_an_operator = AllowedUsers::with_own_user(&[]).contains(uid);
     serve_one(
         stream,
         help_desk::MAX_REQUEST_LEN,
@@ -254,7 +252,7 @@ async fn serve_console(verifier: Arc<VerifierServer>, stream: UnixStream) {
             let field = head.headers.get(AUTHORIZATION);
             let token = field.and_then(|field| bearer_token(field.to_str().ok()?));
             verifier.refresh_if_stale();
-            match help_desk::answer(verifier, is_an_operator, token, &body).await {
+            match help_desk::answer(verifier, token, &body).await {
                 Ok(answer) => json_reply(200, &answer),
                 Err((status, text)) => reply(status, "text/plain", text.into(), None),
             }
