@@ -16,21 +16,6 @@ const ALIASES: &[(&str, &str)] = &[
     ("version", "--version"),
 ];
 
-/// Up to release 0.8.0, `dta reshare` stood for `dta ceremony reshare`, which does nothing without one of these flags.
-/// The guided command has none of them.
-const RESHARE_STEP_FLAGS: &[&str] = &[
-    "--abort",
-    "--commit",
-    "--hash",
-    "--open",
-    "--out",
-    "--papers",
-    "--remote",
-    "--request",
-    "--show",
-    "--submit",
-];
-
 /// Commands that do not exist, and what to do instead. `|` separates alternatives, and the first match wins.
 const SUGGESTIONS: &[(&str, &str)] = &[
     ("operator init", "`dta init`"),
@@ -115,17 +100,7 @@ pub(crate) fn expand_alias(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if let Some((_, expansion)) = ALIASES.iter().find(|(alias, _)| command == alias) {
         arguments.splice(index..=index, expansion.split(' ').map(OsString::from));
     }
-
-    if arguments[index] == "reshare" && arguments.iter().any(is_reshare_step_flag) {
-        arguments.insert(index, "ceremony".into());
-    }
     arguments
-}
-
-fn is_reshare_step_flag(argument: &OsString) -> bool {
-    let argument = argument.to_string_lossy();
-    let flag = argument.split('=').next().unwrap_or_default();
-    RESHARE_STEP_FLAGS.contains(&flag)
 }
 
 /// An error that names the real command, for a command line with an unknown subcommand.
@@ -172,10 +147,6 @@ mod tests {
             ("dta found east", "dta init east"),
             ("dta --json seal seal", "dta --json lock seal"),
             ("dta help rekey", "dta help reshare"),
-            ("dta reshare east --m 2", "dta reshare east --m 2"),
-            ("dta rekey --show", "dta ceremony reshare --show"),
-            ("dta reshare a --out=b", "dta ceremony reshare a --out=b"),
-            ("dta ceremony reshare", "dta ceremony reshare"),
             ("dta user add version", "dta user add version"),
             ("dta", "dta"),
         ] {

@@ -41,6 +41,6 @@ pub use guided::{
 pub use ping::{PingArgs, ping};
 pub use reclaim::{HsmReclaimArgs, reclaim};
 pub use remove::{RemovalRecord, RemoveArgs, remove};
-pub use restore::{RestoreArgs, restore, restore_database};
+pub use restore::{RestoreArgs, restore};
 pub use setup::setup;
 pub use setup_args::SetupArgs;

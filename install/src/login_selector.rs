@@ -13,7 +13,6 @@ pub(crate) const REQUEST_FILE: &str = "request.txt";
 const DEFAULT_NAME: &str = "login";
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("instance", |flag| flag.alias("name")))]
 pub(crate) struct LoginSelector {
     #[command(flatten)]
     instance: InstanceArgs,

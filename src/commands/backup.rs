@@ -7,7 +7,7 @@ use ceremony::cli::backup::{create, read_backup, unusable_backup};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{ANY_INSTANCE_HELP, InstanceArgs, fingerprint, name_argument};
+use cli_support::{InstanceArgs, fingerprint};
 use serde_json::{Value, json};
 use state::backup::StateBackup;
 use state::{CustomerRegistry, CustomerStatus, MasterKeyLifecycle};
@@ -62,14 +62,6 @@ enum BackupCommand {
         #[command(flatten)]
         instance: InstanceArgs,
     },
-    /// The former name of `dta backup`.
-    #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(ANY_INSTANCE_HELP))]
-    Folder {
-        #[arg(long, value_name = "FILE")]
-        recovery_key: Option<PathBuf>,
-        #[command(flatten)]
-        instance: InstanceArgs,
-    },
 }
 
 pub(crate) fn backup(args: &BackupArgs) -> Result {
@@ -94,13 +86,6 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         (Some(BackupCommand::Copied(args)), _) => install::backup::run_copied(args),
         (Some(BackupCommand::CopyFolder(args)), _) => install::backup::run_copy_folder(args),
         (Some(BackupCommand::CatchUp { instance }), _) => install::backup::catch_up(instance),
-        (
-            Some(BackupCommand::Folder {
-                instance,
-                recovery_key,
-            }),
-            _,
-        ) => install::backup::run_backup(instance, recovery_key.as_deref(), None),
     }
 }
 

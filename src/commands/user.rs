@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use base::error::failed;
 use base::files;
 use base::{Error, ExitKind, Result};
-use clap::Subcommand as _;
 use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::output;
 use login::email::PhoneNumber;
@@ -18,7 +17,6 @@ use login_server::verifier::operator::{
     InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UNKNOWN_REQUEST, UserView,
 };
 
-use crate::commands::login::MaintenanceCommand;
 use crate::commands::login::events::EventsArgs;
 use crate::commands::login::report;
 use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
@@ -28,18 +26,11 @@ const MAX_IMPORT_FILE_LEN: u64 = 128 << 20;
 
 /// Invite users to the login service, and revoke their devices.
 #[derive(Debug, clap::Args)]
-#[command(mut_subcommands = hide_maintenance)]
 pub(crate) struct UserArgs {
     #[command(flatten)]
     common: VerifierArgs,
     #[command(subcommand)]
     command: UserSubcommand,
-}
-
-/// Scripts still call the maintenance commands under `dta user`. The help shows them under `dta login`.
-fn hide_maintenance(command: clap::Command) -> clap::Command {
-    let is_hidden = command.is_hide_set() || MaintenanceCommand::has_subcommand(command.get_name());
-    command.hide(is_hidden)
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -178,34 +169,6 @@ enum UserSubcommand {
     /// Show the latest sign-ins, wrong PINs and changes.
     #[command(after_help = "Example: dta user events alice --since 2026-11-20")]
     Events(EventsArgs),
-    /// Show whether users can sign in, and how long sign-ins would keep working if the D-TAs were down.
-    #[command(hide = true, after_help = "Example: dta user status")]
-    Status,
-    /// Write a copy of the database, as an SQLite file, while the verifier runs.
-    #[command(
-        hide = true,
-        after_help = "Example: dta user backup --out login-backup.db"
-    )]
-    Backup {
-        /// The file to create.
-        #[arg(long, value_name = "FILE")]
-        out: PathBuf,
-    },
-    /// Restore a backup over login.db, or into an empty PostgreSQL database, while the verifier is stopped.
-    ///
-    /// Ends all invitations and sessions. Sign-ins resume once revocation lists have arrived from every D-TA, or from
-    /// enough parties of a group.
-    #[command(hide = true, after_help = "Example: dta user restore login-backup.db")]
-    Restore {
-        /// The backup.
-        file: PathBuf,
-        /// Skip the MAC check of the backup's rows, if all the keys that could verify them are lost. Use it only for a
-        /// file that you trust.
-        #[arg(long)]
-        unverified: bool,
-    },
-    #[command(flatten)]
-    Upkeep(MaintenanceCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -433,16 +396,6 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             call_for_user(LoginOperatorRequest::Keep { name, devices })
         }
         UserSubcommand::Events(args) => args.run(verifier_args),
-        // Scripts wait for this older spelling after they have put a backup in place, so an alarm must not fail it.
-        UserSubcommand::Status => super::login::serving_status(verifier_args).map(drop),
-        UserSubcommand::Backup { out } => super::login::back_up(verifier_args, &out),
-        UserSubcommand::Restore { file, unverified } => install::restore_database(
-            &verifier_args.path()?,
-            &file,
-            unverified,
-            login::NewerRestrictions::Keep,
-        ),
-        UserSubcommand::Upkeep(command) => command.run(verifier_args),
     }
 }
 

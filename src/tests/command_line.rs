@@ -21,13 +21,7 @@ fn commands() -> Vec<(String, Command)> {
     let root = help::with_formatted_help(Cli::command().term_width(80));
     let mut all = Vec::new();
     collect("dta", &root, &mut all);
-    // The hidden twins of `dta login ...` have the help of those commands.
-    let login = root.find_subcommand("login").unwrap();
-    let is_twin = |name: &str| {
-        name.strip_prefix("dta user ")
-            .is_some_and(|verb| login.find_subcommand(verb).is_some())
-    };
-    all.retain(|(name, _)| !name.contains(" help") && !is_twin(name));
+    all.retain(|(name, _)| !name.contains(" help"));
     all
 }
 
@@ -214,11 +208,14 @@ fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
 
 #[test]
 fn every_command_that_takes_a_path_of_an_instance_takes_its_name_instead() {
-    // The first three make or remove an instance and require its name. A witness reads another party's log.
+    // The first three make or remove an instance and require its name. The next two write a state directory that has
+    // no instance yet. A witness reads another party's log.
     let exempt = [
         "dta init",
         "dta setup",
         "dta remove",
+        "dta ceremony restore",
+        "dta ceremony recover",
         "dta audit witness cosign",
     ];
     let paths = [
@@ -266,23 +263,16 @@ fn hidden(name: &str, command: &Command) -> Vec<String> {
 fn no_help_hint_or_page_names_a_hidden_command() {
     let hidden = hidden("dta", &Cli::command());
     assert!(
-        hidden.contains(&"dta user acknowledge".to_owned()),
+        hidden.contains(&"dta backup catch-up".to_owned()),
         "{hidden:?}"
     );
-    // These define the hidden commands, or lead through them for an instance that is laid out by hand.
+    // These define the hidden commands, or run them.
     let may_name = [
         "src/commands/backup.rs",
         "src/tests/command_line.rs",
-        "src/commands/user.rs",
         "src/commands/manual.rs",
         "src/help.rs",
-        "ceremony/src/recover/command.rs",
-        "ceremony/src/restore/command.rs",
-        "ceremony/src/change/hsms/command.rs",
-        "install/src/restore/",
         "systemd/dta-catch-up@.service",
-        "docs/reference/by-hand/",
-        // A release says which spellings it has replaced.
         "docs/releases/",
     ];
 
@@ -311,22 +301,11 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
         ("ceremony reshare --show", "--holder-key a"),
         ("ceremony reshare --commit --out new", "--waive dave"),
         ("ceremony reshare --abort", "--approval a"),
-        ("ceremony reshare plan.toml --remote r", "--instance east"),
-        ("ceremony reshare plan.toml --out new", "--answer a"),
-        ("ceremony reshare plan.toml --root r", "--answer a"),
-        ("ceremony reshare plan.toml --approval a", "--answer a"),
         ("ceremony reshare --hash", "--without-off-site-backup"),
-        ("hsm add plan.toml --hsm-socket s", "--answer a"),
-        ("hsm remove plan.toml --out new", "--answer a"),
-        (
-            "hsm remove plan.toml --without-off-site-backup",
-            "--answer a",
-        ),
         ("hsm remove plan.toml --open", "--without-off-site-backup"),
         ("hsm add --show", "--minutes 5"),
         ("hsm remove --show", "--without-off-site-backup"),
         ("hsm add --commit --out new", "--hsm-socket s"),
-        ("hsm add plan.toml --remote r", "--out new"),
         ("hsm remove --finish", "--approval a"),
         ("hsm plan --remove 7f", "--hsm-socket s"),
         ("hsm check --instance east", "--token-serial 7f"),
@@ -335,6 +314,7 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
         ("ceremony drill --domain --backup b", "--socket s"),
         ("ceremony drill --close", "--out report"),
         ("ceremony drill --backup b", "--out report"),
+        ("ceremony drill --backup b --minutes 5", "--out report"),
         ("ceremony drill --request r", "--backup b"),
         (
             "ceremony plan --authority a --m 1 --holder-pub h --succeeds s",
@@ -348,8 +328,6 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
         ("ceremony run plan.toml --out new", "--passphrase-file f"),
         ("ceremony admin renew --out new --copies 2", "--approval a"),
         ("holder inspect a.share", "--manifest m"),
-        ("unlock --remote r", "--yes"),
-        ("unlock --socket s", "--out answer"),
         ("unlock", "--pin-file f"),
         ("customer join acme --show", "--passphrase-file f"),
         ("customer join acme --submit a.txt", "--out request"),

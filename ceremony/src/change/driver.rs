@@ -53,8 +53,6 @@ pub(super) trait ChangeCeremony {
     fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)>;
     /// Runs the whole change, or the rest of it, with the holders at this terminal.
     fn run_in_person(&self) -> Result;
-    /// Answers a request as a remote holder.
-    fn answer(&self, request: ManifestChangeRequest) -> Result;
     /// Hands a remote holder's answer to the authority.
     fn submit(&self, answer: &[u8]) -> Result<Self::Progress>;
     /// Shows who has answered, and what is missing.
@@ -89,9 +87,6 @@ pub(crate) struct ModeArgs {
     /// Write a public request file, with which remote holders can sign the open change.
     #[arg(long, requires = "out")]
     request: bool,
-    /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["instance", "root", "socket"])]
-    remote: Option<PathBuf>,
     /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
     #[arg(long, value_name = "FILE", num_args = 1..)]
     submit: Vec<PathBuf>,
@@ -122,23 +117,15 @@ impl ModeArgs {
         "open", "request", "submit", "show", "commit", "papers", "abort", "hash",
     ];
     /// The steps that need no off-site backup.
-    pub(super) const WITHOUT_BACKUP: [&str; 8] = [
-        "request", "remote", "answer", "submit", "show", "papers", "abort", "hash",
-    ];
-    /// The arguments that rule out `--remote`. Beside one of them, clap waives `requires = "remote"`.
-    pub(super) const NOT_REMOTE: [&str; 5] = ["instance", "root", "socket", "minutes", "approvals"];
+    pub(super) const WITHOUT_BACKUP: [&str; 6] =
+        ["request", "submit", "show", "papers", "abort", "hash"];
     /// The steps that write no file.
     pub(super) const WITHOUT_FILES: [&str; 5] = ["open", "submit", "show", "abort", "hash"];
 }
 
 pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
     let socket = change.socket();
-    if let Some(file) = &mode.remote {
-        change.answer(ManifestChangeRequest::from_armour(
-            C::REQUEST,
-            &read_text(file)?,
-        )?)
-    } else if !mode.submit.is_empty() {
+    if !mode.submit.is_empty() {
         submit(change, &mode.submit)
     } else if mode.open {
         open(change)
@@ -370,7 +357,7 @@ pub(super) fn abort_open<C: ChangeCeremony>(
     Ok(report)
 }
 
-pub(super) fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
+fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
     let report = abort_open::<C>(socket)?;
     if is_json() {
         return print_json(&report);

@@ -30,15 +30,12 @@ pub enum CeremonyCommand {
     /// Run only the initial key ceremony, from a plan. This is one step of `dta init`.
     Run(init::command::InitCeremonyArgs),
     /// Run the steps of `dta reshare` one by one, using a plan from `ceremony plan --succeeds`.
-    #[command(alias = "rekey")]
     Reshare(change::reshare::command::ReshareArgs),
-    /// Recover a D-TA on another HSM, from a backup and with its recovery quorum.
-    #[command(hide = true)]
+    /// Recover a D-TA on another HSM, with its recovery quorum. This is one step of `dta restore --new-hsm`.
     Recover(recover::command::RecoverArgs),
     /// Prove that the holders can still decrypt a backup, without going live.
     Drill(drill::command::DrillArgs),
-    /// Restore the state directory from a backup after losing the disk.
-    #[command(hide = true)]
+    /// Restore only the state directory, from a backup. This is one step of `dta restore`.
     Restore(restore::command::RestoreStateArgs),
     /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]

@@ -21,7 +21,7 @@ use serde_json::json;
 use wire::Problem;
 
 use crate::cli::backup::read_backup;
-use crate::cli::share_args::{HolderCredentials, HolderFiles, HolderQueue, PresentHolder};
+use crate::cli::share_args::{HolderFiles, HolderQueue, PresentHolder};
 use crate::drill;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::DecryptedShare;
@@ -105,7 +105,7 @@ pub struct DrillArgs {
     #[arg(long, requires = "given")]
     own_copy: bool,
     /// Test the shares of the recovery quorum, offline on this machine.
-    #[arg(long, requires = "backup", conflicts_with_all = ["mode", "minutes", "instance", "root", "socket"], group = "writes")]
+    #[arg(long, requires = "backup", conflicts_with_all = ["mode", "minutes", "instance", "root", "socket"])]
     domain: bool,
     /// Record the report from a --domain drill in the authority's audit log.
     #[arg(long, value_name = "FILE", group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
@@ -113,9 +113,6 @@ pub struct DrillArgs {
     /// Write the open drill's request to this new file, for remote holders.
     #[arg(long, value_name = "FILE", group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     request: Option<PathBuf>,
-    /// Answer the request in this file; no authority is needed.
-    #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"], conflicts_with_all = ["backup", "minutes", "instance", "root", "socket"], group = "writes")]
-    remote: Option<PathBuf>,
     /// Submit one or more answer files from remote holders to the authority (`-`: standard input).
     #[arg(long, value_name = "FILE", group = "mode", num_args = 1.., conflicts_with_all = FOR_GIVING_SHARES)]
     submit: Vec<PathBuf>,
@@ -123,7 +120,7 @@ pub struct DrillArgs {
     #[arg(long, group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     close: bool,
     /// Write the report (--domain) to this new file.
-    #[arg(long, value_name = "FILE", requires = "writes")]
+    #[arg(long, value_name = "FILE", requires = "domain", conflicts_with_all = ["minutes", "instance", "root", "socket"])]
     pub(crate) out: Option<PathBuf>,
     /// How long the drill stays open, 1 to 1440 minutes
     /// [default: session_minutes of authority.toml].
@@ -144,9 +141,6 @@ pub(crate) fn run(args: DrillArgs) -> Result {
     }
     if let Some(path) = &args.request {
         return write_request(&args, path);
-    }
-    if let Some(path) = &args.remote {
-        return answer_remotely(&args, path);
     }
     if !args.submit.is_empty() {
         return submit(&args);
@@ -357,38 +351,6 @@ fn write_request(args: &DrillArgs, path: &Path) -> Result {
     print_wrapped(
         "",
         &format!("Wrote {}; answers must arrive by {until}", path.display()),
-    );
-    Ok(())
-}
-
-fn answer_remotely(args: &DrillArgs, path: &Path) -> Result {
-    let out = args
-        .out
-        .as_deref()
-        .ok_or_else(|| usage("--out must name a new file for the answer"))?;
-    files::ensure_absent(out)?;
-
-    let request = fetch_request::read_request(path)?;
-    let present = HolderCredentials::gather(&args.holder_files())?;
-    let [(at, share)] = present.shares.as_slice() else {
-        let message =
-            "an answer file contains only one holder's share; answer separately for each holder";
-        return Err(usage(message));
-    };
-
-    let (path, key) = &present.keys[*at];
-    let envelope = answer(args, &request, path, key, share)?;
-    files::create(out, envelope.to_armour().as_bytes(), FileVisibility::Public)?;
-
-    if is_json() {
-        return print_json(&json!({ "answer_file": out }));
-    }
-    print_wrapped(
-        "",
-        &format!(
-            "Wrote {}; only this drill can read the share in it",
-            out.display()
-        ),
     );
     Ok(())
 }

@@ -29,8 +29,7 @@ use crate::keys::check_plugins;
 use crate::recover;
 use crate::terminal::{CeremonyPrompter, ShareCheckOutcome, TerminalPrompter, screens};
 
-/// Recover a D-TA onto a new HSM after losing the old one, from a backup and with M holders of its recovery quorum (the
-/// recovery quorum).
+/// Recover a D-TA onto a new HSM after losing the old one, from a backup and with M holders of its recovery quorum.
 ///
 /// The plan names the new token and the new unlock holders, and sets `succeeds` to the manifest hash that `dta backup
 /// inspect` shows. The customers' keys stay the same. Old shares and the old HSM cannot decrypt the new state. Existing

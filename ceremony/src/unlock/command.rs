@@ -1,10 +1,10 @@
-//! `dta unlock`: one holder gives one share to a sealed authority, over its socket or as armoured text over any
-//! channel.
+//! `dta unlock`: one holder gives one share to a sealed authority, over its socket. `dta answer` does the same with
+//! armoured text.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use base::{Error, ExitKind, Result, files};
+use base::{Error, Result, files};
 use clap::builder::Resettable;
 use cli_support::operator_client::{
     OperatorSocketArgs, manifest_chain, problem_error, share_refused,
@@ -52,12 +52,6 @@ pub struct UnlockArgs {
     /// Use this checkpoint file, which records the authority's last known state, instead of the one next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
-    /// Answer the request in this file (`-`: standard input), which `dta session request` wrote.
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "InstanceArgs", "root", "wait", "no_wait", "yes"])]
-    remote: Option<PathBuf>,
-    /// Write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ["socket", "InstanceArgs", "root", "wait", "no_wait", "yes"])]
-    out: Option<PathBuf>,
     /// Do not ask for confirmation before a restored machine claims the HSM.
     #[arg(long)]
     yes: bool,
@@ -88,60 +82,35 @@ pub(crate) enum SessionRequestSource<'a> {
 }
 
 pub fn run_unlock(args: UnlockArgs) -> Result {
-    // Read the request first, so that a mangled one fails before the passphrase prompt.
-    let remote = args
-        .remote
-        .as_deref()
-        .map(fetch_request::read_request)
-        .transpose()?;
-
     // Mistakes in the holder's files come before an authority that does not answer. `submit_share` then tries again.
     let mut is_checked = false;
-    if remote.is_none()
-        && let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {})
-    {
+    if let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {}) {
         args.check_restore(&status)?;
         is_checked = true;
     }
 
-    match (&args.holder_key, args.source.is_named(), &remote) {
-        (Some(key_file), true, Some(request)) => args
-            .share_responder(key_file, SessionRequestSource::Text(request))
-            .write_answer(&args.source),
-        (Some(key_file), true, None) => {
-            let responder =
-                args.share_responder(key_file, SessionRequestSource::Socket(&args.socket));
+    match &args.holder_key {
+        Some(key_file) if args.source.is_named() => {
+            let responder = args.share_responder(key_file);
             args.submit_share(&responder, responder.open(&args.source)?, is_checked)
         }
-        (.., Some(_)) => Err(Error::new(
-            ExitKind::Usage,
-            "--remote needs --share and --holder-key",
-        )),
-        (.., None) => {
+        _ => {
             let (key_file, supplied) = super::interactive::ask_for_key_and_share(&args)?;
-            args.submit_share(
-                &args.share_responder(&key_file, SessionRequestSource::Socket(&args.socket)),
-                supplied,
-                is_checked,
-            )
+            args.submit_share(&args.share_responder(&key_file), supplied, is_checked)
         }
     }
 }
 
 impl UnlockArgs {
-    fn share_responder<'a>(
-        &'a self,
-        key_file: &'a Path,
-        source: SessionRequestSource<'a>,
-    ) -> ShareResponder<'a> {
+    fn share_responder<'a>(&'a self, key_file: &'a Path) -> ShareResponder<'a> {
         ShareResponder {
             checkpoint_file: self.seen.as_deref(),
             key_file,
             passphrase_file: self.passphrase_file.as_deref(),
             purpose: SessionPurpose::Unlock,
-            source,
+            source: SessionRequestSource::Socket(&self.socket),
             output: AnswerOutput {
-                file: self.out.as_deref(),
+                file: None,
                 json: is_json(),
             },
         }

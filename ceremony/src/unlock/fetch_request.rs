@@ -99,12 +99,6 @@ pub(crate) fn eprint_wrapped(text: &str) -> Result {
     eprint_lines(&terminal_io::wrap_lines("", text))
 }
 
-/// Reads a request that `dta session request` wrote.
-pub(crate) fn read_request(path: &Path) -> Result<SessionRequest> {
-    let request = SessionRequest::from_armour(&read_text(path)?)?;
-    Ok(request)
-}
-
 /// The bytes of a text file, or of standard input for `-`.
 pub(crate) fn read_text(path: &Path) -> Result<Vec<u8>> {
     use std::io::Read;

@@ -44,8 +44,6 @@ enum CopyRequirement {
     /// The recovery quorum needs the item too, for a recovery on another HSM.
     Always,
     WithoutDomainSet,
-    /// No copy can exist. `--kept` still accepts the name, as releases up to 0.7.0 asked for it.
-    Never,
 }
 
 impl RestorePrerequisite {
@@ -117,7 +115,6 @@ impl RestorePrerequisites {
             .filter(|item| match item.requirement {
                 CopyRequirement::Always => true,
                 CopyRequirement::WithoutDomainSet => !self.has_drilled_domain_set(),
-                CopyRequirement::Never => false,
             })
             .filter(|item| !self.recorded.contains(&item.record_line()))
             .collect()
@@ -168,12 +165,12 @@ fn list_items(
     items
 }
 
-/// The two items of one HSM. Their names end with `suffix`.
+/// The items of one HSM: its seal key, if that can be copied, and its PIN. Their names end with `suffix`.
 fn seal_key_and_pin(
     manifest: &Manifest,
     hsm: &CurrentHsm,
     suffix: &str,
-) -> [RestorePrerequisite; 2] {
+) -> Vec<RestorePrerequisite> {
     let service = hsm.service.as_ref();
     let pin_file = service.and_then(HsmServiceConfig::pin_file);
     let pin_version = file_version(pin_file.as_deref());
@@ -199,11 +196,7 @@ fn seal_key_and_pin(
         },
         // A token's copy opens only with the PIN of its time, so a new PIN outdates it.
         version: format!("{}/{pin_version}", manifest.hash()),
-        requirement: if hsm.can_be_backed_up() {
-            CopyRequirement::WithoutDomainSet
-        } else {
-            CopyRequirement::Never
-        },
+        requirement: CopyRequirement::WithoutDomainSet,
     };
 
     let pin = RestorePrerequisite {
@@ -220,7 +213,11 @@ fn seal_key_and_pin(
         requirement: CopyRequirement::WithoutDomainSet,
     };
 
-    [seal_key, pin]
+    if hsm.can_be_backed_up() {
+        vec![seal_key, pin]
+    } else {
+        vec![pin]
+    }
 }
 
 /// The files for these HSMs that the last backup or the last copy does not hold.

@@ -45,7 +45,7 @@ pub enum CertificateCommand {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
-    dta certificate install --instance east --self-signed --force", arg = cli_support::name_argument("").hide(true))]
+    dta certificate install --instance east --self-signed --force")]
 pub struct CertificateInstallArgs {
     /// The certificate with its chain, in any order.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]

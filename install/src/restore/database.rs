@@ -103,20 +103,10 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         true => NewerRestrictions::Discard,
         false => NewerRestrictions::Keep,
     };
-    restore_database(&config, &source.state, flags.unverified, restrictions)
-}
-
-/// Puts `file` in the place of the database of the stopped verifier that `config` configures.
-pub fn restore_database(
-    config: &Path,
-    file: &Path,
-    is_unverified: bool,
-    restrictions: NewerRestrictions,
-) -> Result {
     let restored = database::restore(
-        &LoadedVerifierConfig::read(config)?,
-        file,
-        trust(is_unverified),
+        &LoadedVerifierConfig::read(&config)?,
+        &source.state,
+        trust(flags.unverified),
         restrictions,
     )?;
     output::print(&restored, print_summary)

@@ -42,7 +42,6 @@ use tempfile::TempDir;
 pub use self::args::RestoreArgs;
 use self::args::ensure_no_flags;
 use self::backup_source::BackupSource;
-pub use self::database::restore_database;
 pub(crate) use self::progress::{is_restore_using_folder, is_unfinished};
 pub(crate) use self::state_swap::is_restore_entry;
 use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};

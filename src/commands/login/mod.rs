@@ -11,7 +11,6 @@ use base::degraded::DegradedLevel;
 use base::error::failed;
 use base::time::{Timestamp, parse_since, parse_until};
 use base::{Error, ExitKind, Result};
-use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output;
 use cli_support::terminal_io::{self};
@@ -29,14 +28,10 @@ use crate::commands::request::run_blocking;
 use login_server::http_client::HttpUserAgent;
 
 /// `dta login ...`
-#[derive(Debug)]
+#[derive(Debug, clap::Subcommand)]
 pub(crate) enum LoginCommand {
+    #[command(flatten)]
     Guided(install::GuidedLoginCommand),
-    Maintenance(VerifierArgs, MaintenanceCommand),
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum MaintenanceCommand {
     /// After a portal was compromised, revoke every device that was invited, enrolled or used during the compromise.
     ///
     /// Also ends the sessions and invitations created before the compromise ended, and moves the PIN page to a path
@@ -55,11 +50,13 @@ pub(crate) enum MaintenanceCommand {
         /// Show what would happen, without changing anything.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        verifier: VerifierArgs,
     },
     /// After a restore, allow sign-ins without every D-TA's revocation list. A revoked device can then sign in if only
     /// a missing list records its revocation.
     #[command(after_help = "Example: dta login resume")]
-    Resume,
+    Resume(VerifierArgs),
     /// Clear the alarm about a rollback of the database, about logouts and emails that were given up, or about unknown
     /// requests that were made with the login service's signing key. Shows the alarm, and asks for confirmation.
     #[command(after_help = "Example: dta login acknowledge")]
@@ -67,10 +64,12 @@ pub(crate) enum MaintenanceCommand {
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        verifier: VerifierArgs,
     },
     /// Create an empty database, if the database and all its backups are lost.
     #[command(after_help = "Example: dta login new-database")]
-    NewDatabase,
+    NewDatabase(VerifierArgs),
     /// Check that a portal serves the PIN page of this release.
     #[command(after_help = "Example: dta login check-page https://login.example")]
     CheckPage {
@@ -82,97 +81,57 @@ pub(crate) enum MaintenanceCommand {
     },
 }
 
-// Not derived, because each command of `MaintenanceCommand` gets the flags here that it inherits under `dta user`.
-impl Subcommand for LoginCommand {
-    fn augment_subcommands(login: Command) -> Command {
-        let guided = install::GuidedLoginCommand::augment_subcommands(login);
-        MaintenanceCommand::augment_subcommands(guided).mut_subcommands(|command| {
-            if MaintenanceCommand::has_subcommand(command.get_name()) {
-                VerifierArgs::augment_args(command)
-            } else {
-                command
-            }
-        })
-    }
-
-    fn augment_subcommands_for_update(login: Command) -> Command {
-        Self::augment_subcommands(login)
-    }
-
-    fn has_subcommand(name: &str) -> bool {
-        install::GuidedLoginCommand::has_subcommand(name)
-            || MaintenanceCommand::has_subcommand(name)
-    }
-}
-
-impl FromArgMatches for LoginCommand {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        match matches.subcommand() {
-            Some((name, flags)) if MaintenanceCommand::has_subcommand(name) => {
-                Ok(Self::Maintenance(
-                    VerifierArgs::from_arg_matches(flags)?,
-                    MaintenanceCommand::from_arg_matches(matches)?,
-                ))
-            }
-            _ => install::GuidedLoginCommand::from_arg_matches(matches).map(Self::Guided),
-        }
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
 pub(crate) fn run_login(command: LoginCommand) -> Result {
     match command {
         LoginCommand::Guided(command) => install::run_login(command),
-        LoginCommand::Maintenance(verifier_args, command) => command.run(&verifier_args),
+        LoginCommand::Clean {
+            from,
+            to,
+            dry_run,
+            verifier,
+        } => clean(&verifier, from, to, dry_run),
+        LoginCommand::Resume(verifier) => verifier
+            .call_and_print(&LoginOperatorRequest::Resume, report::print_status)
+            .map(drop),
+        LoginCommand::Acknowledge { yes, verifier } => acknowledge(&verifier, yes),
+        LoginCommand::NewDatabase(verifier) => new_database(&verifier),
+        LoginCommand::CheckPage { url, ca_file } => {
+            check_page(&url, HttpUserAgent::new(ca_file.as_deref())?)
+        }
     }
 }
 
-impl MaintenanceCommand {
-    pub(super) fn run(self, verifier_args: &VerifierArgs) -> Result {
-        match self {
-            Self::Clean { from, to, .. } if from > to => {
-                Err(Error::new(ExitKind::Usage, "--from is after --to"))
-            }
-            Self::Clean { from, to, dry_run } => {
-                let status =
-                    call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
-                if let Some(warning) = status_text::lost_events_warning(&status, from) {
-                    eprintln!("warning: {warning}");
-                }
-
-                let print = |all: &Vec<_>| report::print_cleanup(all, dry_run);
-                verifier_args
-                    .call_and_print(&LoginOperatorRequest::Clean { from, to, dry_run }, print)
-                    .map(drop)
-            }
-            Self::Resume => verifier_args
-                .call_and_print(&LoginOperatorRequest::Resume, report::print_status)
-                .map(drop),
-            Self::Acknowledge { yes } => acknowledge(verifier_args, yes),
-            Self::NewDatabase => {
-                database::create_empty(&LoadedVerifierConfig::read(&verifier_args.path()?)?)?;
-                output::print(&json!({ "users": 0 }), |_| {
-                    println!(
-                        "created an empty database; start the verifier, and add the users again"
-                    )
-                })
-            }
-            Self::CheckPage { url, ca_file } => {
-                verifier_args.ensure_absent()?;
-                check_page(&url, HttpUserAgent::new(ca_file.as_deref())?)
-            }
-        }
+fn clean(verifier_args: &VerifierArgs, from: Seconds, to: Seconds, dry_run: bool) -> Result {
+    if from > to {
+        return Err(Error::new(ExitKind::Usage, "--from is after --to"));
     }
+
+    let status = call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
+    if let Some(warning) = status_text::lost_events_warning(&status, from) {
+        eprintln!("warning: {warning}");
+    }
+
+    let print = |all: &Vec<_>| report::print_cleanup(all, dry_run);
+    verifier_args
+        .call_and_print(&LoginOperatorRequest::Clean { from, to, dry_run }, print)
+        .map(drop)
+}
+
+fn new_database(verifier_args: &VerifierArgs) -> Result {
+    database::create_empty(&LoadedVerifierConfig::read(&verifier_args.path()?)?)?;
+    output::print(&json!({ "users": 0 }), |_| {
+        println!("created an empty database; start the verifier, and add the users again")
+    })
 }
 
 /// `dta status` for a login.
 pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
-    let conditions = serving_status(verifier_args)?.degraded;
-    match conditions
+    let status =
+        verifier_args.call_and_print(&LoginOperatorRequest::Status, report::print_status)?;
+    report::ensure_serving(&status)?;
+
+    match status
+        .degraded
         .iter()
         .find(|one| one.level == DegradedLevel::Fail)
     {
@@ -182,14 +141,6 @@ pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
         ),
         None => Ok(()),
     }
-}
-
-/// Prints the status, and fails unless people can sign in.
-pub(crate) fn serving_status(verifier_args: &VerifierArgs) -> Result<verifier::VerifierStatus> {
-    let status =
-        verifier_args.call_and_print(&LoginOperatorRequest::Status, report::print_status)?;
-    report::ensure_serving(&status)?;
-    Ok(status)
 }
 
 /// `dta backup --out` for a login.

@@ -1,4 +1,4 @@
-//! `dta hsm list | plan | add | remove | gone | abort`: manages the HSMs of a running D-TA, with M holders at one
+//! `dta hsm list | plan | add | remove | gone`: manages the HSMs of a running D-TA, with M holders at one
 //! terminal or remote.
 
 use std::path::{Path, PathBuf};
@@ -24,8 +24,6 @@ use crate::change::progress_display::{has_answered, header, roster};
 use crate::cli::hsm_check;
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_args::HolderFiles;
-use crate::cli::share_copy_args::ShareCopyFlags;
-use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 
 /// `dta hsm ...`
 #[derive(Debug, clap::Subcommand)]
@@ -41,23 +39,12 @@ pub enum HsmCommand {
     Remove(HsmRemoveArgs),
     /// Declare that a removed HSM is permanently lost, and stop waiting to destroy its keys.
     Gone(super::declare_gone::DeclareHsmGoneArgs),
-    /// Abort a change that is waiting for its holders.
-    #[command(hide = true)]
-    Abort(HsmAbortArgs),
 }
 
 /// List the D-TA's HSMs, and show which one is in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm list")]
 pub struct HsmListArgs {
-    #[command(flatten)]
-    socket: OperatorSocketArgs,
-}
-
-/// Abort a change that is waiting for its holders.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta hsm abort")]
-pub struct HsmAbortArgs {
     #[command(flatten)]
     socket: OperatorSocketArgs,
 }
@@ -108,7 +95,7 @@ pub struct HsmRemoveArgs {
     change: HsmChangeArgs,
     /// Destroy the keys that remain on removed HSMs. Use this when an HSM that was unreachable at its removal is back
     /// online.
-    #[arg(long, conflicts_with_all = ["ModeArgs", "plan", "minutes", "out", "answer", "approvals", "holder_keys", "passphrase_files"])]
+    #[arg(long, conflicts_with_all = ["ModeArgs", "plan", "minutes", "out", "approvals", "holder_keys", "passphrase_files"])]
     finish: bool,
     #[command(flatten)]
     off_site: OffSiteArgs,
@@ -122,20 +109,17 @@ pub(crate) struct HsmChangeArgs {
     #[command(flatten)]
     mode: ModeArgs,
     /// The socket of a `dta hsm` that serves the HSM; the authority must be allowed to use it.
-    #[arg(long, value_name = "SOCKET", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
+    #[arg(long, value_name = "SOCKET", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) hsm_socket: Option<PathBuf>,
     /// With --open: how long the change stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
-    #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440), conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
+    #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440), conflicts_with_all = ModeArgs::AFTER_OPENING)]
     minutes: Option<u16>,
     /// The directory for the ceremony documents; created if missing. With --request: the new file for the request.
-    #[arg(long, value_name = "PATH", conflicts_with = "remote", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
-    /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS, conflicts_with_all = ModeArgs::NOT_REMOTE, conflicts_with_all = ["hsm_socket", "out"])]
-    answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
-    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
+    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) approvals: Vec<PathBuf>,
     /// A holder's key file; repeat for M current holders. By default the tool prompts each holder in turn at this
     /// terminal.
@@ -160,7 +144,6 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Remove(args) if args.finish => finish(&args.change, args.off_site),
         HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove, args.off_site),
         HsmCommand::Gone(args) => super::declare_gone::run(&args),
-        HsmCommand::Abort(args) => driver::abort::<HsmChangeCeremony<'_>>(&args.socket),
     }
 }
 
@@ -326,24 +309,6 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
 
     fn run_in_person(&self) -> Result {
         super::in_person::run(self)
-    }
-
-    fn answer(&self, request: ManifestChangeRequest) -> Result {
-        let args = self.args;
-        let holder = HolderAnswerOptions {
-            checkpoint_file: None,
-            plan: args.plan_file()?,
-            files: args.holder_files(),
-            copies: ShareCopyFlags::default(),
-            waived: &[],
-            fingerprints: &[],
-            directory: Path::new("."),
-            output: AnswerOutput {
-                file: args.answer.as_deref(),
-                json: is_json(),
-            },
-        };
-        super::answer::run(&holder, self.change, &request)
     }
 
     fn submit(&self, answer: &[u8]) -> Result<HsmChangeProgress> {

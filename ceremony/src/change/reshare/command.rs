@@ -23,7 +23,6 @@ use crate::change::outputs::ChangeDocumentSet;
 use crate::cli::parse_name_and_fingerprint;
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_copy_args::{ShareCopyArg, ShareMediumArg};
-use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
 
 /// Rekey a running, unlocked authority: change its holders or its M-of-N threshold.
 ///
@@ -62,19 +61,16 @@ pub struct ReshareArgs {
     #[arg(
         long,
         value_parser = clap::value_parser!(u16).range(1..=1440),
-        conflicts_with_all = ["request", "remote", "submit", "show", "commit", "papers", "abort", "hash"]
+        conflicts_with_all = ModeArgs::AFTER_OPENING
     )]
     pub(crate) minutes: Option<u16>,
     /// The directory for the new shares and the ceremony documents; created if missing. With --request: the new file
     /// for the request.
     #[arg(long, value_name = "PATH", conflicts_with_all = ModeArgs::WITHOUT_FILES)]
     out: Option<PathBuf>,
-    /// With --remote: write the answer to this new file instead of standard output.
-    #[arg(long, value_name = "FILE", hide = true, requires = "remote", conflicts_with_all = ModeArgs::WITHOUT_HOLDERS, conflicts_with_all = ModeArgs::NOT_REMOTE)]
-    answer: Option<PathBuf>,
     /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
     /// directory.
-    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with = "remote", conflicts_with_all = ModeArgs::AFTER_OPENING)]
+    #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) approvals: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) off_site: OffSiteArgs,
@@ -169,7 +165,6 @@ impl ReshareArgs {
             mode: ModeArgs::default(),
             minutes: None,
             out: Some(out),
-            answer: None,
             approvals: Vec::new(),
             off_site,
             people,
@@ -263,23 +258,6 @@ impl ChangeCeremony for ReshareArgs {
 
     fn run_in_person(&self) -> Result {
         super::in_person::run(self)
-    }
-
-    fn answer(&self, request: ManifestChangeRequest) -> Result {
-        let holder = HolderAnswerOptions {
-            checkpoint_file: None,
-            plan: self.plan()?,
-            files: self.people.holder_files(),
-            copies: self.people.copy_options(),
-            waived: &self.people.waived,
-            fingerprints: &self.people.heard,
-            directory: self.out.as_deref().unwrap_or(Path::new(".")),
-            output: AnswerOutput {
-                file: self.answer.as_deref(),
-                json: is_json(),
-            },
-        };
-        super::answer::run(&holder, &request)
     }
 
     fn submit(&self, answer: &[u8]) -> Result<ReshareProgress> {

@@ -28,6 +28,11 @@ use crate::testing::DtaWithHolders;
 const WITH_KEY: &str = "--holder-key @key --passphrase-file @passphrase";
 const OTHER_PLAN: &str = "the authority has a different plan";
 
+#[derive(Subcommand)]
+enum AnswerCommand {
+    Answer(AnswerArgs),
+}
+
 #[test]
 fn a_share_is_described_only_by_a_manifest_of_its_own_authority_and_set() {
     let inspect = |change: fn(&mut quorum::HolderShare)| {
@@ -123,24 +128,22 @@ fn a_remote_holder_answers_only_the_plan_and_the_change_that_was_reviewed() {
 
     folder.write("request", request.to_armour(ArmourKind::ReshareRequest));
     folder.write("plan", format!("{}# reviewed\n", fixture.text));
-    let line = format!("@plan --remote @request {WITH_KEY}");
-    assert_refused(
-        run_ceremony(folder.parse(&format!("reshare {line}"))),
-        OTHER_PLAN,
-    );
+    let answer = |purpose: &str| {
+        let line = format!("answer @request --purpose {purpose} --plan @plan {WITH_KEY}");
+        let AnswerCommand::Answer(args) = folder.parse(&line);
+        run_answer(args)
+    };
+    assert_refused(answer("reshare"), OTHER_PLAN);
 
     request.plan = hsm_plan(&fixture);
     request.proposal.proposal.manifest = request.chain.current().clone();
     request.shares.clear();
     folder.write("request", request.to_armour(ArmourKind::HsmRequest));
     folder.write("plan", format!("{}# reviewed\n", request.plan));
-    assert_refused(run_hsm(folder.parse(&format!("add {line}"))), OTHER_PLAN);
+    assert_refused(answer("hsm-add"), OTHER_PLAN);
 
     folder.write("plan", &request.plan);
-    assert_refused(
-        run_hsm(folder.parse(&format!("remove {line}"))),
-        "the plan says `add`",
-    );
+    assert_refused(answer("hsm-remove"), "*but you expected hsm-remove");
 }
 
 #[test]
