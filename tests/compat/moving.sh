@@ -9,16 +9,15 @@ if [ "$1" = verifier ]; then
     touch moved
     # Other sockets, so that the script waits for the real start.
     sed 's/\.sock/-moving.sock/' login/verifier.toml >login/moving.toml
-    export DTA_LOGIN_CONFIG=login/moving.toml
     for place in $MOVES; do
       "$PROGRAM" verifier --config login/moving.toml &
-      until "$PROGRAM" user backup --out move.db >/dev/null 2>&1; do kill -0 $!; sleep 0.05; done
+      until "$PROGRAM" backup --config login/moving.toml --out move.db >/dev/null 2>&1; do kill -0 $!; sleep 0.05; done
       kill $!; wait $!
       for file in login/moving.toml login/verifier.toml; do
         sed -i '/^database\./d' $file
         [ "$place" = sqlite ] || sed -i "1i database.url = '$place'" $file
       done
-      "$PROGRAM" user restore move.db >&2
+      "$PROGRAM" restore move.db --config login/moving.toml >&2
       rm move.db
     done
   fi

@@ -25,19 +25,14 @@ import {
 const [PIN, DESK, EVE] = ['904711', `https://localhost:${PORT}`, '<i>eve</i> & "co"'];
 const VERIFIER = 'etc/dta/login/verifier.toml';
 const socket = readFileSync(VERIFIER, 'utf8').match(/^operator_socket = (.*)/m)[1];
-// With EARLIER, the files are as a release left them whose console decided itself.
-const { EARLIER } = process.env;
 // The console finds the verifier through a link, which the test can take away. A socket would be created again.
 const link = resolve('sockets');
 symlinkSync(dirname(socket.slice(1, -1)), link);
-const keys = EARLIER
-  ? `group = "desk"\noperator_socket = "${link}/operator.sock"`
-  : `verifier_socket = "${link}/console.sock"`;
 writeFileSync(
   'etc/dta/login/console.toml',
-  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\ntls_cert = "tls.pem"\ntls_key = "tls.key"\n${keys}\n`,
+  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\ntls_cert = "tls.pem"\ntls_key = "tls.key"\nverifier_socket = "${link}/console.sock"\n`,
 );
-if (!EARLIER) appendFileSync(VERIFIER, '[help_desk]\ngroup = "desk"\nprotected_groups = ["admins"]\n');
+appendFileSync(VERIFIER, '[help_desk]\ngroup = "desk"\nprotected_groups = ["admins"]\n');
 dta('app', 'add', 'console', '--public', '--redirect', `${DESK}/`);
 await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');
 const [hana, other] = [await device({ viewport: { width: 1100, height: 800 } }), await device()];
@@ -49,7 +44,7 @@ await sees(other, 'only for members of the group desk');
 await hana.goto(DESK);
 await examine(hana, 'console-overview', 'D-TA two');
 assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 sign-in|2 sign-ins), 0 wrong PINs/);
-if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
+forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
 
 const events = await hana.getByRole('region', { name: 'Events' }).innerText();
 assert.match(
@@ -141,7 +136,7 @@ for (const [name, why] of Object.entries({
 }
 assert.deepEqual(JSON.parse(dta('user', 'show', 'mole', '--json')).groups, []);
 dta('user', 'set', 'mole', '--group', 'admins');
-assert.equal(await post('/disable', { name: 'mole', token }), EARLIER ? 303 : 409);
+assert.equal(await post('/disable', { name: 'mole', token }), 409);
 assert.match(dta('user', 'show', EVE), /console hana/);
 dta('user', 'set', 'hana', '--group', '');
 assert.equal(await post('/disable', { name: 'ivan', token }), 403);
@@ -155,7 +150,7 @@ await type(hana, 'continue to console', PIN);
 await sees(hana, 'ivan@example.com');
 assert.equal(hana.url(), `${DESK}/user?name=ivan`);
 
-const lastImport = () => JSON.parse(dta('user', 'status', '--json')).last_import;
+const lastImport = () => JSON.parse(dta('status', '--json')).last_import;
 assert.equal(lastImport().due, lastImport().at + 1);
 while (!lastImport().overdue) await setTimeout(50);
 await hana.goto(DESK);

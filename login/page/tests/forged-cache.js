@@ -24,8 +24,8 @@ for (const page of pages) {
 intruder.close().closeAllConnections();
 await serve(port, 'portal', '--config', 'etc/dta/login/portal.toml');
 dta('app', 'add', 'shop', '--redirect', 'https://shop.example/');
-dta('user', 'check-page', ISSUER);
-dta('user', 'clean', '--from', 'now', '--to', 'now');
+dta('login', 'check-page', ISSUER);
+dta('login', 'clean', '--from', 'now', '--to', 'now');
 
 const ways = [
   [dta('user', 'add', 'ann'), 'ann, choose a PIN'],

@@ -33,7 +33,7 @@ async function signIn(pin, text) {
   await type(page, 'ann, your PIN', pin);
   await sees(page, text);
 }
-const status = () => JSON.parse(dta('user', 'status', '--json'));
+const status = () => JSON.parse(dta('status', '--json'));
 async function rotate(file) {
   copyFileSync(file, 'etc/dta/login/verifier.toml');
   process.kill(Number(process.env.VERIFIER), 'SIGHUP');
@@ -93,7 +93,7 @@ assert.deepEqual([first === enrolled, renewed], [false, [parts]]);
 const other = await device();
 await enrol(other, dta('user', 'add', 'ben'), PIN);
 await rotate('second.toml');
-assert.match(dta('user', 'status'), /old key +2 devices of 2 users/);
+assert.match(dta('status'), /old key +2 devices of 2 users/);
 await signIn(PIN, 'You are signed in');
 const [[second, kept]] = await stored();
 assert.deepEqual([second === first, kept, status().devices_to_move], [false, parts, 1]);

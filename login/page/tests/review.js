@@ -7,7 +7,7 @@ import { PHONE, browser, click, device, dta, examine, sees } from './stage.js';
 
 /** @param {(device: { state: string, needs_review: boolean }) => boolean} isWanted @returns {string[]} */
 const labels = (isWanted) => user('kim').devices.flatMap((one) => (isWanted(one) ? [one.label] : []));
-const isDegraded = () => dta('user', 'status', '--json').includes('devices-unreviewed');
+const isDegraded = () => dta('status', '--json').includes('devices-unreviewed');
 
 const laptop = await device(PHONE);
 await laptop.goto(dta('user', 'add', 'kim'));

@@ -32,7 +32,7 @@ export async function serve(port, ...words) {
 
 /** A verifier whose clock is ahead cannot ask the D-TAs, and the time that a story skips may include midnight. */
 export async function awaitTomorrowsPermits() {
-  const coveredUntil = () => JSON.parse(dta('user', 'status', '--json')).covered_until;
+  const coveredUntil = () => JSON.parse(dta('status', '--json')).covered_until;
   while (coveredUntil() <= Date.now() / 1000 + 86_400) await setTimeout(100);
 }
 

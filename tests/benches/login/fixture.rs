@@ -68,7 +68,7 @@ impl LoginBench {
         let secret = instance.add_app("app --redirect https://app.example/cb");
         instance.configure("portal", "requests_per_minute = 10000000");
         instance.add_enrolled_user("sample");
-        instance.run("user backup --out sample.db").ok();
+        instance.run("backup --out sample.db").ok();
         instance.verifier = None;
         if let Some(port) = tls_port {
             instance
@@ -91,7 +91,7 @@ impl LoginBench {
         }
         instance.empty_postgres();
         let restore = instance
-            .command(&instance.program, "user restore many.db")
+            .command(&instance.program, "restore many.db")
             .output();
         match CommandOutput::from(restore.unwrap()) {
             // The first release of the login has neither this command nor the proof of `x`.
@@ -119,7 +119,7 @@ impl LoginBench {
         instance.start_verifier();
         let start = began.elapsed();
         instance.start_portal();
-        wait_for("the lists", || instance.run("user status").code == 0);
+        wait_for("the lists", || instance.run("status").code == 0);
         let phones = (0..PHONES).map(|number| {
             let invitation = instance.run(&format!("user add phone{number}")).ok();
             SimulatedPhone::enrol(&instance, &format!("phone{number}"), &invitation)

@@ -276,7 +276,7 @@ fn waits(fixture: &LoginBench, devices: usize, only: &str) -> Vec<StallMeasureme
         ("a scrape", &|| drop(instance.monitor_replies("/metrics"))),
         ("user events", &|| run("user events user1")),
         ("user list", &|| run("user list")),
-        ("a backup", &|| run("user backup --out night.db")),
+        ("a backup", &|| run("backup --out night.db")),
         ("an import", &|| run("user import users.csv --force")),
     ];
     let mut browser = TestPortalClient::new(instance);

@@ -54,7 +54,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     let passphrase_file = dta.arg("passphrase");
     let out = dta.arg("answer.txt");
     let remote = dta.dta(&format!(
-        "unlock --remote {request:?} --share {share:?} --holder-key {holder_key:?} \
+        "answer {request:?} --purpose unlock --share {share:?} --holder-key {holder_key:?} \
          --passphrase-file {passphrase_file:?} --out {out:?}"
     ));
     assert!(is_noticed(&remote.failed(4)));

@@ -8,7 +8,7 @@ use crate::reshares::reshare_two_hsms::started_hsm;
 #[track_caller]
 fn assert_refused_at_once(dta: &Dta, words: &str, file: &str) {
     let socket = dta.arg("operator.sock");
-    let words = match words.contains("--remote") {
+    let words = match words.starts_with("answer") {
         true => words.to_owned(),
         false => format!("{words} --socket {socket:?}"),
     };
@@ -49,11 +49,10 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
         .ok();
     write_private(&dta.path("answer.txt"), "");
     let key = dta.key_name(1);
-    let elsewhere = format!(
-        "hsm remove {plan:?} --remote {request:?} --holder-key {key:?} --answer answer.txt"
-    );
+    let elsewhere =
+        format!("answer {request:?} --plan {plan:?} --holder-key {key:?} --out answer.txt");
     assert_refused_at_once(&dta, &elsewhere, "answer.txt");
-    dta.operator("hsm abort").ok();
+    dta.operator("hsm remove --abort").ok();
     dta.remove_hsm((&serial, Some(&second.socket())), "without", &[1, 2])
         .ok();
 

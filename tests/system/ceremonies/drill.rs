@@ -38,9 +38,7 @@ fn drill(dta: &Dta, words: impl IntoArguments, holders: &[u8]) -> CommandOutput 
             &dta.holder_key(*number),
         ));
     }
-    if !arguments.iter().any(|word| word == "--remote") {
-        arguments.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
-    }
+    arguments.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
     dta.dta(&arguments)
 }
 
@@ -130,7 +128,7 @@ fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
 }
 
 #[test]
-fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
+fn holders_elsewhere_answer_a_drill_unless_they_expect_an_unlock() {
     let dta = Dta::unlocked("faraway");
     backup(&dta, "one.backup");
     drill(
@@ -141,26 +139,25 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
     .ok();
     let request = dta.arg("request.txt");
     drill(&dta, &format!("--request {request:?}"), &[]).ok();
-    let printed = dta.dta(
-        &[
-            &["unlock", "--remote", &request].map(String::from)[..],
-            &at_the_table(&dta, &dta.share(1), &dta.holder_key(1)),
-        ]
-        .concat(),
-    );
-    let printed = printed.failed(4);
+    let answer = |purpose: &str, number: u8| {
+        let out = dta.arg(&format!("answer-{number}.txt"));
+        let mut arguments = format!("answer {request:?} --purpose {purpose} --out {out:?}")
+            .as_str()
+            .into_arguments();
+        arguments.extend(at_the_table(
+            &dta,
+            &dta.share(number),
+            &dta.holder_key(number),
+        ));
+        dta.dta(&arguments)
+    };
+    let printed = answer("unlock", 1).failed(4);
     assert!(
-        printed.contains("asks for `drill`, not for `unlock`"),
+        printed.contains("is for drill, but you expected unlock"),
         "{printed}"
     );
     for number in [1, 2, 3] {
-        let answer = dta.arg(&format!("answer-{number}.txt"));
-        drill(
-            &dta,
-            &format!("--remote {request:?} --out {answer:?}"),
-            &[number],
-        )
-        .ok();
+        answer("drill", number).ok();
     }
     let printed = dta.sh("dta ceremony drill --submit answer-3.txt").ok();
     assert!(!printed.contains("The drill succeeded"), "{printed}");

@@ -68,7 +68,9 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
         .ok();
     names_the_flag(
         &dta,
-        &format!("{reshare} {people} --remote {request:?} --answer answer"),
+        &format!(
+            "answer {request:?} --purpose reshare --plan reshare.toml {people} --dir new --out answer"
+        ),
         passphrases,
     );
     dta.operator("ceremony reshare --abort").ok();

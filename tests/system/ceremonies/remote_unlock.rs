@@ -16,13 +16,13 @@ use crate::common::process::{CommandOutput, dta as dta_binary};
 use crate::common::{Dta, write_private};
 
 impl Dta {
-    /// `dta unlock --remote` on a machine that has nothing but the holder's own files and a request.
+    /// `dta answer` on a machine that has nothing but the holder's own files and a request.
     fn answer(&self, number: u8, request: &Path, out: &Path) -> CommandOutput {
         let share = self.share(number);
         let holder_key = self.holder_key(number);
         let passphrase_file = self.arg("passphrase");
         let arguments = format!(
-            "unlock --remote {request:?} --out {out:?} --share {share:?} \
+            "answer {request:?} --purpose unlock --out {out:?} --share {share:?} \
              --holder-key {holder_key:?} --passphrase-file {passphrase_file:?}"
         );
         self.dta(&arguments)
@@ -130,7 +130,7 @@ fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
     let holder_key = dta.holder_key(1);
     let passphrase_file = dta.arg("passphrase");
     let answer = dta.dta(&format!(
-        "unlock --remote {request:?} --share {share:?} --holder-key {holder_key:?} \
+        "answer {request:?} --purpose unlock --share {share:?} --holder-key {holder_key:?} \
          --passphrase-file {passphrase_file:?}"
     ));
     let answer = answer.ok();

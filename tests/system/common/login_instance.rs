@@ -88,7 +88,7 @@ impl LoginInstance {
     pub fn wait_for_a_weeks_permits(&self) {
         let in_six_days = now() + 6 * 86_400;
         wait_for("a week's permits", || {
-            self.json("user status")["covered_until"].as_u64() > Some(in_six_days)
+            self.json("status")["covered_until"].as_u64() > Some(in_six_days)
         });
     }
 

@@ -1,6 +1,6 @@
 //! Every request that the terminal's tests refuse, the page refuses too.
 //!
-//! Whenever [`Dta::dta`] sees `dta answer FILE` or `--remote FILE` refused, the page gets the same request, plan, key,
+//! Whenever [`Dta::dta`] sees `dta answer FILE` refused, the page gets the same request, plan, key,
 //! share, secrets, history and clock. It must give no answer, and name the same reason.
 
 use std::ffi::OsStr;
@@ -76,19 +76,12 @@ pub fn assert_page_refuses_too(dta: &Dta, arguments: &[impl AsRef<OsStr>], outpu
 /// `None` if the command answers no request or several, or takes a share from paper.
 fn answer_task_for(dta: &Dta, line: &CommandLine) -> Option<AnswerTask> {
     let words = Vec::from_iter(line.words.iter().map(String::as_str));
-    let (request, purpose, plan) = match words[..] {
-        ["answer", request] => (
-            PathBuf::from(request),
-            line.value("--purpose")?,
-            line.file("--plan"),
-        ),
-        ["unlock"] => (line.file("--remote")?, "unlock", None),
-        ["ceremony", "drill"] => (line.file("--remote")?, "drill", None),
-        ["ceremony", "reshare", plan] => (line.file("--remote")?, "reshare", Some(plan.into())),
-        ["hsm", "add", plan] => (line.file("--remote")?, "hsm-add", Some(plan.into())),
-        ["hsm", "remove", plan] => (line.file("--remote")?, "hsm-remove", Some(plan.into())),
-        _ => return None,
+    let ["answer", request] = words[..] else {
+        return None;
     };
+    let request = PathBuf::from(request);
+    let purpose = line.value("--purpose")?;
+    let plan = line.file("--plan");
 
     // The page has no field for paper, and asks for a plan only where the purpose has one.
     let has_plan = matches!(purpose, "reshare" | "hsm-add" | "hsm-remove");

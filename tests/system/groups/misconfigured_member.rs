@@ -270,9 +270,7 @@ impl GroupFixture {
             }
         }
         self.reload();
-        wait_for("all three", || {
-            self.instance.json("user status")["spare"] == 1
-        });
+        wait_for("all three", || self.instance.json("status")["spare"] == 1);
     }
 
     fn a_generous_member_raises_no_limit(&self, generous: &Dta) {
@@ -291,7 +289,7 @@ impl GroupFixture {
         let end = day(3);
         self.reload();
         wait_for("permits for three days", || {
-            let status = self.instance.run("user status").stdout;
+            let status = self.instance.run("status").stdout;
             let stock = status.lines().find(|line| line.starts_with("permits"));
             // Midnight may pass meanwhile.
             stock.is_some_and(|line| {
@@ -314,7 +312,7 @@ impl GroupFixture {
         );
         assert_contains(failed["error"].as_str().unwrap(), printed);
         wait_for("the verifier to name it", || {
-            let status = self.instance.json("user status");
+            let status = self.instance.json("status");
             let why = status["dtas"][&odd.name].as_str();
             // Only a verdict on its offer has the same words as `dta request key`.
             let has_an_offer = report["dtas"].as_array().unwrap().len() == 3;

@@ -75,8 +75,8 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
         printed += &at_a_terminal(
             &dta,
             &format!(
-                "hsm remove less.toml --remote request.txt --holder-key {key:?} \
-                 --answer {answer:?}"
+                "answer request.txt --purpose hsm-remove --plan less.toml --holder-key {key:?} \
+                 --out {answer:?}"
             ),
             &answers,
         );

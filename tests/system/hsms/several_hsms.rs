@@ -473,8 +473,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         let passphrase = dta.arg("passphrase");
         let answer = dta.arg(answer);
         dta.dta(&format!(
-            "hsm add {plan:?} --remote {request:?} --answer {answer:?} --holder-key {key:?} \
-             --passphrase-file {passphrase:?}"
+            "answer {request:?} --purpose hsm-add --plan {plan:?} --out {answer:?} \
+             --holder-key {key:?} --passphrase-file {passphrase:?}"
         ))
     };
     // A plan that differs from the reviewed one by one word.
@@ -507,7 +507,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let key = dta.holder_key(1).display().to_string();
     let passphrase = dta.arg("passphrase");
     let printed = dta.dta(&format!(
-        "hsm remove {less:?} --remote {request:?} --holder-key {key:?} \
+        "answer {request:?} --purpose hsm-remove --plan {less:?} --holder-key {key:?} \
          --passphrase-file {passphrase:?}"
     ));
     printed.failed(4);
@@ -515,7 +515,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let key = dta.arg("xena.holder");
     let printed = dta
         .dta(&format!(
-            "hsm add {plan:?} --remote {request:?} --holder-key {key:?} \
+            "answer {request:?} --purpose hsm-add --plan {plan:?} --holder-key {key:?} \
              --passphrase-file {passphrase:?}"
         ))
         .failed(4);
@@ -653,7 +653,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_down_are_pending_until_they_are_
     let plan = dta.hsm_plan(&format!("--add --hsm-socket {path:?}"));
     dta.operator(&format!("hsm add {plan:?} --open --hsm-socket {path:?}"))
         .ok();
-    dta.operator("hsm abort").ok();
+    dta.operator("hsm add --abort").ok();
     assert!(dta.status()["owed"].is_null());
     assert_eq!(seal_key_count(&second), 0);
     let entries = dta.audit_entries();

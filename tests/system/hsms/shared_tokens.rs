@@ -38,7 +38,7 @@ fn two_d_tas_may_have_one_token_as_their_second_hsm_and_each_lives_on_with_it() 
     let plan = west.hsm_plan(&format!("--add --hsm-socket {socket:?}"));
     let open = format!("hsm add {plan:?} --open --hsm-socket {socket:?}");
     west.operator(&open).ok();
-    west.operator("hsm abort").ok();
+    west.operator("hsm add --abort").ok();
     second.client().find_node_key(&of_east).unwrap();
     // East's first HSM burns down.
     east.hsm.kill();
@@ -110,5 +110,5 @@ fn an_hsm_that_still_has_a_key_to_destroy_does_not_come_back_and_stays_known_by_
     assert_eq!(seal_key_count(&second), 0);
     assert_eq!(count(&dta, "hsm-change-opened"), 2);
     dta.operator(&open).ok();
-    dta.operator("hsm abort").ok();
+    dta.operator("hsm add --abort").ok();
 }

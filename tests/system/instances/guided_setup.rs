@@ -144,7 +144,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
             .contains("but a login service's request is expected")
     );
 
-    dta("login request https://localhost --name second --root . >second").ok();
+    dta("login request https://localhost --instance second --root . >second").ok();
     assert!(accept("east", "second --yes").failed(6).contains("--name"));
     accept("east", "second --yes --name second >foreign").ok();
 
@@ -197,9 +197,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     begin("east west --yes").failed(WAITING);
     let [verifier, _portal, _console] = start(root, "login", ["verifier", "portal", "console"]);
     let config = "--config etc/dta/login/verifier.toml";
-    wait_for("the lists", || {
-        dta(&format!("user status {config}")).code == 0
-    });
+    wait_for("the lists", || dta(&format!("status {config}")).code == 0);
     let lost = begin("east west").ok();
     let invitation = json(begin("east west --json"))["invitation"].take();
     let invitation = invitation.as_str().unwrap();
@@ -267,7 +265,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let in_eight_days = base::time::unix_seconds() + 8 * 86_400;
     verifier.signal(Signal::HUP);
     wait_for("nine days of permits", || {
-        json(dta(&format!("user status --json {config}")))["covered_until"].as_u64()
+        json(dta(&format!("status --json {config}")))["covered_until"].as_u64()
             > Some(in_eight_days)
     });
 
@@ -276,9 +274,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     verifier.signal(Signal::HUP);
     let deadline = "00:00 UTC; sign-ins then fail";
     wait_for("the outage", || {
-        dta(&format!("user status {config}"))
-            .ok()
-            .contains(deadline)
+        dta(&format!("status {config}")).ok().contains(deadline)
     });
     let overview = device("alice", &at_the_console).ok();
     assert!(overview.contains(deadline), "{overview}");
@@ -497,7 +493,7 @@ fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_o
 
     let _login = start(root, "login", ["verifier", "portal", "console"]);
     let user = |line: &str| dta(&format!("user {line} --config etc/dta/login/verifier.toml"));
-    wait_for("the lists", || user("status").code == 0);
+    wait_for("the lists", || dta("status login --root .").code == 0);
     let mut last = attended(root, &begin);
     last.answer("first administrator: ", "alice")
         .expect("Give this invitation only to alice");

@@ -92,7 +92,7 @@ impl LogScenario {
         wait_for(what, || {
             self.instance.verifier.as_ref().unwrap().signal(Signal::HUP);
             std::thread::sleep(std::time::Duration::from_millis(200));
-            let printed = self.instance.run("user status --json").stdout;
+            let printed = self.instance.run("status --json").stdout;
             status = printed.parse().unwrap_or_default();
             println!(
                 "waiting for {what}: {} {}",
@@ -262,7 +262,7 @@ impl LogScenario {
     }
 
     fn restore_the_login(&mut self) {
-        self.instance.run("user backup --out night.db").ok();
+        self.instance.run("backup --out night.db").ok();
         self.work();
         self.instance.verifier = None;
         self.instance.empty_postgres();
@@ -340,7 +340,7 @@ impl LogScenario {
         self.wake_until("the comparison", |status| {
             changes() >= all && status["logs"]["unchecked"] == serde_json::json!({})
         });
-        self.instance.json("user status")["logs"].take()
+        self.instance.json("status")["logs"].take()
     }
 }
 

@@ -132,7 +132,7 @@ fn a_command_says_which_edits_of_the_file_it_puts_in_force_and_revives_no_secret
         "applies these edits of verifier.toml:\nchange shop\n  name: \"First\" -> \"Second\"\n";
     assert!(printed.contains(note), "{printed}");
     assert_eq!(instance.json("app list")[0], renewed[0]);
-    assert_eq!(instance.json("user status")["unapplied"], json!(["wiki"]));
+    assert_eq!(instance.json("status")["unapplied"], json!(["wiki"]));
     assert_eq!(
         last_event(&instance)["detail"],
         r#"command: redirect: ["https://app.example/cb"]; secret: set"#

@@ -148,7 +148,7 @@ fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
     wait_for("the failure", || {
         instance.run("user events").ok().contains("answered 502")
     });
-    assert_eq!(instance.json("user status")["logouts"], 1);
+    assert_eq!(instance.json("status")["logouts"], 1);
     instance.start_verifier();
     let clock = instance.clock.as_ref().unwrap();
     clock.stop_at(clock.now() + 60);
@@ -178,19 +178,12 @@ fn groups_that_were_narrowed_while_the_verifier_was_stopped_end_the_session_at_i
     phone
         .code_flow(&mut TestPortalClient::new(&instance), &secret)
         .unwrap();
-    assert_eq!(
-        instance.json("user status")["logouts"]
-            .as_u64()
-            .unwrap_or(0),
-        0
-    );
+    assert_eq!(instance.json("status")["logouts"].as_u64().unwrap_or(0), 0);
 
     let file = format!("{ETC}/verifier.toml");
     instance.write(&file, &instance.read(&file).replace("interns", "staff"));
     instance.start_verifier();
-    wait_for("the logout", || {
-        instance.json("user status")["logouts"] == 1
-    });
+    wait_for("the logout", || instance.json("status")["logouts"] == 1);
 }
 
 /// Returns the status, the address of a redirect, and the body.

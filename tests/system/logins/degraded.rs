@@ -20,7 +20,7 @@ use crate::common::shell_commands::assert_contains;
 
 impl LoginInstance {
     fn conditions(&self) -> Vec<String> {
-        let status: Value = self.run("user status --json").stdout.parse().unwrap();
+        let status: Value = self.run("status --json").stdout.parse().unwrap();
         let reports = status["degraded"].as_array().into_iter().flatten();
         reports
             .map(|one| one["condition"].as_str().unwrap().to_owned())
@@ -49,7 +49,7 @@ impl LoginInstance {
     fn assert_appears(&self, condition: &str, words: &str) {
         wait_for(condition, || self.has_condition(condition));
         assert!(self.has_gauge(condition)[0], "{condition}");
-        assert_contains(self.run("user status").stdout, words);
+        assert_contains(self.run("status").stdout, words);
         let diagnosis = self.diagnosis();
         assert_eq!(diagnosis.matches(words).count(), 1, "{diagnosis}");
     }
@@ -198,16 +198,16 @@ fn failing_commands_and_skipped_revocation_lists_are_conditions() {
     instance.run("backup login --root . --out backup.db").ok();
     instance.add_enrolled_user("bob");
     instance.verifier = None;
-    instance.run("user restore backup.db").ok();
+    instance.run("restore backup.db").ok();
     instance.dtas[0].proxy = None;
     instance.start_verifier();
     wait_for("the other D-TA's list", || {
         instance
-            .run("user status")
+            .run("status")
             .stdout
             .contains("the revocation list of one;")
     });
-    instance.run("user resume").ok();
+    instance.run("login resume").ok();
     instance.start_verifier();
     instance.assert_appears(
         "revocation-lists-skipped",

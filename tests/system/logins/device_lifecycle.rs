@@ -122,10 +122,10 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
         browser
     });
     wait_for("tomorrow's permits", || {
-        instance.json("user status")["covered_until"].as_u64()
+        instance.json("status")["covered_until"].as_u64()
             > Some(base::time::unix_seconds() + 86_400)
     });
-    instance.run("user backup --out yesterday.db").ok();
+    instance.run("backup --out yesterday.db").ok();
     assert_eq!(
         instance.json("user revoke alice --all")["devices"][0]["owed"],
         false
@@ -135,7 +135,7 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     instance.verifier = None;
     if instance.postgres.is_some() {
         instance.empty_postgres();
-        instance.run("user restore yesterday.db").ok();
+        instance.run("restore yesterday.db").ok();
     } else {
         // Beside the log that the killed verifier has left.
         fs::copy(instance.path("yesterday.db"), instance.path(DATABASE)).unwrap();
@@ -152,15 +152,15 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     instance.dtas[1].start_proxy();
     wait_for("one D-TA's answer", || {
         instance
-            .run("user status")
+            .run("status")
             .stdout
             .contains("the revocation list of one;")
     });
     instance.log_in("bob", "pin").failed(1);
-    instance.run("user resume").ok();
+    instance.run("login resume").ok();
     assert!(
         instance
-            .run("user resume")
+            .run("login resume")
             .failed(4)
             .contains("no restore is waiting")
     );
@@ -183,7 +183,7 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     instance.dtas[0].start_proxy();
     instance.enrol("next", &invitation).ok();
     wait_for("both D-TAs to confirm", || {
-        instance.json("user status")["owed"] == 0
+        instance.json("status")["owed"] == 0
     });
 }
 

@@ -18,7 +18,7 @@ fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
     let mut instance = LoginInstance::start();
     let mut three = LoginInstance::unlocked_dta("three");
     instance.add_enrolled_user("ann");
-    let status = instance.json("user status");
+    let status = instance.json("status");
     assert!(status.get("spare").is_none(), "{status}");
     let _stock = split_brings_the_new_member_what_was_revoked(&instance, &three);
     for (name, dta) in NAMES
@@ -46,7 +46,7 @@ fn split_brings_the_new_member_what_was_revoked(
     );
     // The verifier still has the old file, so the new member does not hear of this.
     let lost = revoked(instance, "lost");
-    assert!(instance.json("user status")["owed"] == 0 && !lists(instance, "three", &lost));
+    assert!(instance.json("status")["owed"] == 0 && !lists(instance, "three", &lost));
 
     let stock = register_group_customer(&members);
     let customer = stock.path("customer.toml");
@@ -75,7 +75,7 @@ fn frozen_member_is_named_and_costs_no_enrolment(instance: &LoginInstance, name:
     instance.log_in(&user, "pin").ok();
     miracl::enrol_and_log_in(instance, &format!("stock-{user}"));
     wait_for("the member's name", || {
-        let status = instance.json("user status");
+        let status = instance.json("status");
         status["spare"] == 0 && status["dtas"][name].is_string()
     });
     wait_for("the gauge", || {
@@ -95,10 +95,10 @@ fn frozen_member_is_named_and_costs_no_enrolment(instance: &LoginInstance, name:
 fn revocation_reaches_a_member_that_was_away(instance: &mut LoginInstance, three: &mut Dta) {
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
     instance.start_verifier();
-    assert_eq!(instance.json("user status")["lacks_lists"], false);
+    assert_eq!(instance.json("status")["lacks_lists"], false);
     let stolen = revoked(instance, "stolen");
     assert!(lists(instance, "one", &stolen) && lists(instance, "two", &stolen));
-    assert_eq!(instance.json("user status")["owed"], 1);
+    assert_eq!(instance.json("status")["owed"], 1);
     // It may also complain of the split, which has used a copy of the login's key.
     let doctor = instance.run("doctor --root .").stdout;
     assert!(
@@ -113,7 +113,7 @@ fn revocation_reaches_a_member_that_was_away(instance: &mut LoginInstance, three
     three.start_proxy();
     reload_until_all_serve(instance);
     wait_for("the last confirmation", || {
-        instance.json("user status")["owed"] == 0
+        instance.json("status")["owed"] == 0
     });
     assert!(lists(instance, "three", &stolen));
 }
@@ -122,7 +122,7 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
     instance: &mut LoginInstance,
     three: &Dta,
 ) {
-    instance.run("user backup --out night.db").ok();
+    instance.run("backup --out night.db").ok();
     revoked(instance, "ann");
     instance.verifier = None;
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
@@ -131,8 +131,8 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
         .run("restore night.db --root . --discard-restrictions")
         .ok();
     instance.start_verifier();
-    wait_for("two whole lists", || instance.run("user status").code == 0);
-    assert_eq!(instance.json("user status")["waiting_for"], json!([]));
+    wait_for("two whole lists", || instance.run("status").code == 0);
+    assert_eq!(instance.json("status")["waiting_for"], json!([]));
     assert!(instance.log_in("ann", "pin").failed(4).contains("revoked"));
     instance.log_in("without-one", "pin").ok();
 
@@ -142,7 +142,7 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(
     instance.configure("verifier", "permits = 'required'");
     instance.dtas[1].proxy = None;
     instance.start_verifier();
-    let output = instance.run("user status");
+    let output = instance.run("status");
     let status = output.stdout.clone();
     assert!(
         output.failed(1).contains(permit_expiry::RUN_OUT),
@@ -227,5 +227,5 @@ fn lists(instance: &LoginInstance, dta: &str, identity: &str) -> bool {
 /// Without the reload, the verifier would ask again only after a minute.
 fn reload_until_all_serve(instance: &LoginInstance) {
     instance.verifier.as_ref().unwrap().signal(Signal::HUP);
-    wait_for("all three", || instance.json("user status")["spare"] == 1);
+    wait_for("all three", || instance.json("status")["spare"] == 1);
 }

@@ -49,14 +49,14 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
     let mut instance = LoginInstance::start();
     instance.add_enrolled_user("alice");
     let invitation = instance.run("user add bob").ok();
-    instance.run("user backup --out night.db").ok();
+    instance.run("backup --out night.db").ok();
     assert!(
         instance
-            .run("user restore night.db")
+            .run("restore night.db")
             .failed(1)
             .contains("stop it first")
     );
-    for (command, users) in [("user restore night.db", 2), ("user new-database", 0)] {
+    for (command, users) in [("restore night.db", 2), ("login new-database", 0)] {
         instance.verifier = None;
         fs::remove_dir_all(instance.path(DATABASE).with_file_name("")).unwrap();
         instance.empty_postgres();
@@ -69,13 +69,13 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
         );
         assert!(
             instance
-                .run("user restore pin")
+                .run("restore pin")
                 .failed(4)
                 .contains("cannot restore pin")
         );
         instance.run(command).ok();
         instance.start_verifier();
-        assert_eq!(instance.json("user status")["users"], users);
+        assert_eq!(instance.json("status")["users"], users);
         assert_eq!(instance.log_in("alice", "pin").code == 0, users > 0);
         assert!(
             instance
@@ -103,7 +103,7 @@ fn one_d_tas_list_blocks_a_device_across_its_outage_and_reaches_no_other() {
     instance.start_verifier();
     assert!(instance.log_in("ann", "pin").failed(4).contains("revoked"));
     assert_eq!(device(&instance, "ann")["listed_by"], json!(["one"]));
-    assert_eq!(instance.json("user status")["owed"], 0);
+    assert_eq!(instance.json("status")["owed"], 0);
     assert!(
         !instance
             .run("request revocations --config customer.toml --dta two")
@@ -123,7 +123,7 @@ fn a_revocation_that_only_a_restored_d_ta_knows_and_cannot_name_still_blocks() {
         .as_str()
         .unwrap()
         .to_owned();
-    instance.run("user backup --out night.db").ok();
+    instance.run("backup --out night.db").ok();
     instance.verifier = None;
     backup(&instance.dtas[0], "one.backup").ok();
     instance
@@ -147,7 +147,7 @@ fn a_revocation_that_only_a_restored_d_ta_knows_and_cannot_name_still_blocks() {
         .run("restore night.db --root . --discard-restrictions")
         .ok();
     instance.start_verifier();
-    wait_for("both whole lists", || instance.run("user status").code == 0);
+    wait_for("both whole lists", || instance.run("status").code == 0);
     assert!(instance.log_in("ann", "pin").failed(4).contains("revoked"));
     instance.log_in("bob", "pin").ok();
 }
@@ -158,12 +158,10 @@ fn an_announcement_that_could_not_be_sent_goes_out_after_a_kill() {
     instance.configure("verifier", "mail_command = ['false']");
     instance.start_verifier();
     instance.add_enrolled_user("ann");
-    assert_eq!(instance.json("user status")["mails"], 1);
+    assert_eq!(instance.json("status")["mails"], 1);
     instance.configure("verifier", "mail_command = ['tee', 'mail']");
     instance.start_verifier();
-    wait_for("an empty outbox", || {
-        instance.json("user status")["mails"] == 0
-    });
+    wait_for("an empty outbox", || instance.json("status")["mails"] == 0);
     assert!(instance.read("mail").contains("“ann” was added"));
 }
 

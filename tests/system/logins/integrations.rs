@@ -365,7 +365,7 @@ fn an_invitation_goes_by_sms_and_its_number_is_kept_nowhere() {
         200
     );
     instance.enrol("ben", &link("+491701234568")).ok();
-    instance.run("user backup --out all.db").ok();
+    instance.run("backup --out all.db").ok();
     for file in ["all.db", "verifier.log", "portal.log"] {
         assert!(
             !String::from_utf8_lossy(&std::fs::read(instance.path(file)).unwrap())

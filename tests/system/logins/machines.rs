@@ -168,7 +168,7 @@ fn three_machines_decide_as_one() {
     instance.add_app("another --redirect https://other.example/cb");
     assert!(
         others[1]
-            .run(&instance, "user status")
+            .run(&instance, "status")
             .ok()
             .contains("the verifiers differ")
             && differ()
@@ -458,7 +458,7 @@ fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_l
     assert_eq!(behind.sql("login", "SELECT state FROM device"), "active");
     std::os::unix::fs::symlink(behind.path(".s.PGSQL.5432"), socket.join(".s.PGSQL.5432")).unwrap();
     wait_for("the alarm", || {
-        let status = instance.run("user status").stderr;
+        let status = instance.run("status").stderr;
         status.contains("dta login acknowledge")
     });
     instance.run("login acknowledge --yes").ok();

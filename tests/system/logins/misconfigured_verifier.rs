@@ -114,7 +114,7 @@ fn serves(instance: &LoginInstance, port: u16, id: &str) -> bool {
 
 /// The settings in which each odd verifier differs.
 fn odd_ones(instance: &LoginInstance) -> Vec<Value> {
-    let mut status = instance.json("user status");
+    let mut status = instance.json("status");
     let verifiers = status["cluster"]["verifiers"].as_array_mut().unwrap();
     verifiers
         .iter_mut()
@@ -172,11 +172,7 @@ fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none
         "{}",
         two.first_server_log()
     );
-    assert!(
-        two.run(&instance, "user status")
-            .ok()
-            .contains("dta app apply")
-    );
+    assert!(two.run(&instance, "status").ok().contains("dta app apply"));
     assert_eq!(odd_ones(&instance), [json!(["app"])]);
 
     // Files from git: a reload on any machine counts, and so does a restart of all.
@@ -237,12 +233,10 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
             .ok();
     }
     wait_for("the D-TAs", || {
-        two.run(&instance, "user status")
-            .stdout
-            .contains("one: healthy")
+        two.run(&instance, "status").stdout.contains("one: healthy")
     });
     two.reload_with(&instance, &two.file(&instance));
-    let printed = two.run(&instance, "user status").failed(1);
+    let printed = two.run(&instance, "status").failed(1);
     assert!(
         printed.contains("at this machine")
             && printed.contains("these verifiers last reported that they are available")
@@ -255,7 +249,7 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
             .contains("signing key")
     );
     assert!(
-        instance.run("user status").ok().contains(
+        instance.run("status").ok().contains(
             "refuses all requests (signing-key), and differs from the others in key_file"
         )
     );

@@ -23,9 +23,7 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
     // Friday evening.
     instance.dtas[1].operator("lock").ok();
     instance.start_verifier();
-    let until = instance.json("user status")["covered_until"]
-        .as_i64()
-        .unwrap();
+    let until = instance.json("status")["covered_until"].as_i64().unwrap();
     let deadline = format!(
         "until {}; sign-ins then fail",
         login::email::format_time(until)
@@ -119,7 +117,7 @@ fn an_invitation_outlasts_a_sealed_d_ta_and_works_as_soon_as_that_is_unlocked() 
     });
     instance.verifier.as_ref().unwrap().signal(Signal::HUP);
     wait_for("the status", || {
-        instance.json("user status")["dtas"]["two"].is_string()
+        instance.json("status")["dtas"]["two"].is_string()
     });
 
     // The status lags behind by up to a minute.
@@ -143,12 +141,7 @@ fn a_verifier_on_postgres_finds_for_itself_whether_a_d_ta_that_answers_gives_per
     instance.configure("verifier", "permits = 'required'");
     instance.start_verifier();
     let other = LoginMachine::join(&instance, "two");
-    let at_both = || {
-        [
-            instance.run("user status"),
-            other.run(&instance, "user status"),
-        ]
-    };
+    let at_both = || [instance.run("status"), other.run(&instance, "status")];
 
     for status in at_both() {
         assert!(status.stdout.contains("two: healthy"), "{status:?}");
@@ -177,7 +170,7 @@ pub(super) fn turn_permits_off(instance: &LoginInstance) {
     instance.configure("verifier", "permits = 'off'");
     instance.verifier.as_ref().unwrap().signal(Signal::HUP);
     wait_for("the reload", || {
-        !instance.run("user status").stdout.contains("\npermits ")
+        !instance.run("status").stdout.contains("\npermits ")
     });
 }
 

@@ -60,7 +60,7 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
     assert_eq!(visitor.get("/jwks").status, 200);
     instance
         .run(&format!(
-            "user check-page {} --ca-file {ETC}/ca.pem",
+            "login check-page {} --ca-file {ETC}/ca.pem",
             instance.issuer
         ))
         .failed(4);

@@ -177,7 +177,7 @@ impl Deployment {
     /// Nobody signs in, not even after a restart, and the status names the remedy.
     fn check_halt(&mut self, case: &str) {
         wait_for(case, || {
-            let status = self.instance.run("user status").stderr;
+            let status = self.instance.run("status").stderr;
             status.contains("dta login acknowledge")
         });
         self.take(StartOne);
@@ -236,7 +236,7 @@ impl Deployment {
         assert!(gauge(0));
         instance.run("status login --root .").ok();
         if let Some(two) = &self.two {
-            assert!(!two.run(instance, "user status").ok().contains("ALARM"));
+            assert!(!two.run(instance, "status").ok().contains("ALARM"));
         }
     }
 
@@ -277,7 +277,7 @@ impl Deployment {
                     .run(&format!("user add user{}", self.case_number))
                     .ok();
                 // On PostgreSQL the status leaves a mark, as each minute does.
-                instance.run("user status");
+                instance.run("status");
             }
             Restrict => drop(
                 instance
@@ -304,9 +304,9 @@ impl Deployment {
             LoseFile => fs::remove_file(instance.path(DATABASE)).unwrap(),
             RestoreBackup => {
                 instance.empty_postgres();
-                instance.run(&format!("user restore {backup}")).ok();
+                instance.run(&format!("restore {backup}")).ok();
             }
-            RestoreInPlace => drop(instance.run(&format!("user restore {DATABASE}")).ok()),
+            RestoreInPlace => drop(instance.run(&format!("restore {DATABASE}")).ok()),
             ShutDownServer => {
                 let cluster = instance.cluster();
                 let postmaster = Pid::from_raw(cluster.postmaster().cast_signed()).unwrap();
@@ -333,8 +333,8 @@ impl Deployment {
 
     fn status(&self) -> Value {
         let output = match &self.two {
-            Some(two) => two.run(&self.instance, "user status --json"),
-            None => self.instance.run("user status --json"),
+            Some(two) => two.run(&self.instance, "status --json"),
+            None => self.instance.run("status --json"),
         };
         output.stdout.parse().unwrap()
     }

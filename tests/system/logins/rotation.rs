@@ -79,11 +79,7 @@ fn the_previous_master_key_must_differ_from_the_new_one() {
 /// The user's device is under the previous key, and then under the new one.
 #[track_caller]
 pub(super) fn assert_device_moves(instance: &LoginInstance, name: &str) {
-    let left = || {
-        instance.json("user status")["devices_to_move"]
-            .as_u64()
-            .unwrap()
-    };
+    let left = || instance.json("status")["devices_to_move"].as_u64().unwrap();
     let before = left();
     for _ in 0..2 {
         instance.log_in(name, "pin").ok();
@@ -102,7 +98,7 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_down() {
     instance.start_verifier();
     assert!(
         instance
-            .run("user status")
+            .run("status")
             .ok()
             .contains("old key   2 devices of 2 users; they can move until 2999")
     );
@@ -126,7 +122,7 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_down() {
 
     instance.dtas[1].proxy = None;
     instance.log_in("ben", "pin").ok();
-    assert_eq!(instance.json("user status")["users_to_move"], json!(1));
+    assert_eq!(instance.json("status")["users_to_move"], json!(1));
 
     // Nobody is asked for a new PIN that could not be set up. This file would fail if it were read.
     let with_new_pin = settings.replace("new_pin = false", "new_pin = true");
@@ -151,5 +147,5 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_down() {
     instance.write(&file, &instance.read(&file).replace("2999", "2020"));
     instance.start_verifier();
     instance.log_in("ann", "pin").ok();
-    assert!(!instance.run("user status").ok().contains("old key"));
+    assert!(!instance.run("status").ok().contains("old key"));
 }

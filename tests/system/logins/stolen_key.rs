@@ -13,7 +13,7 @@ use crate::common::shell_commands::assert_contains;
 
 /// Has an attacker fetch a share at the first D-TA, and waits for the alarm.
 pub(super) fn use_stolen_key(instance: &LoginInstance) {
-    let found = || instance.json("user status")["logs"]["found"].clone();
+    let found = || instance.json("status")["logs"]["found"].clone();
     let before = found();
     instance.customer.request_as_attacker(&instance.dtas[0]);
     instance.verifier.as_ref().unwrap().signal(Signal::HUP);
@@ -35,8 +35,8 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
     let alarm =
         format!("somebody else has used the login service's signing key {keyid} for 1 request");
     let gauge = |count| format!("\ndta_login_unknown_requests{{role=\"verifier\"}} {count}\n");
-    wait_for("the lists", || instance.run("user status").code == 0);
-    assert_contains(instance.run("user status").ok(), &alarm);
+    wait_for("the lists", || instance.run("status").code == 0);
+    assert_contains(instance.run("status").ok(), &alarm);
     assert_contains(instance.run("doctor --root .").stdout, &alarm);
     assert_contains(
         instance.run("user events").ok(),
@@ -45,18 +45,18 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
     assert_contains(&instance.monitor_replies("/metrics")[0], &gauge(1));
     instance.log_in("alice", "pin").ok();
 
-    let unasked = instance.run("user acknowledge");
+    let unasked = instance.run("login acknowledge");
     assert_contains(&unasked.stdout, "a client share at one, in entry");
     assert_unanswered(&unasked, Question::AcknowledgeRequests);
-    instance.run("user acknowledge --yes").ok();
+    instance.run("login acknowledge --yes").ok();
     assert_contains(&instance.monitor_replies("/metrics")[0], &gauge(0));
     assert_contains(
-        instance.run("user acknowledge --yes").stderr,
+        instance.run("login acknowledge --yes").stderr,
         "no unknown request",
     );
     use_stolen_key(&instance);
-    assert_contains(instance.run("user status").ok(), &alarm);
-    instance.run("user acknowledge --yes").ok();
+    assert_contains(instance.run("status").ok(), &alarm);
+    instance.run("login acknowledge --yes").ok();
 
     // The login's own order comes first, and the thief's is signed with a copy.
     for (name, config) in [
@@ -76,7 +76,7 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
             .ok();
     }
     instance.verifier.as_ref().unwrap().signal(Signal::HUP);
-    let status = || instance.run("user status").stdout;
+    let status = || instance.run("status").stdout;
     wait_for("the alarm", || {
         status().contains("a further signing key at one")
     });
@@ -141,9 +141,9 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
     let moved =
         instance.run("device login --device alice.device --pin-file pin --new-pin-file new-pin");
     assert_contains(moved.ok(), "moved to the new key");
-    let status = instance.json("user status");
+    let status = instance.json("status");
     assert_eq!(status["logs"]["found"], status["logs"]["acknowledged"]);
-    assert!(!instance.run("user status").ok().contains("warning"));
+    assert!(!instance.run("status").ok().contains("warning"));
 }
 
 #[test]
@@ -177,9 +177,6 @@ fn a_new_signing_key_finds_what_an_attacker_did_an_hour_before_it_came() {
     }
     instance.start_verifier();
     wait_for("the second alarm", || {
-        instance
-            .run("user status")
-            .stdout
-            .contains("for 2 requests")
+        instance.run("status").stdout.contains("for 2 requests")
     });
 }

@@ -204,7 +204,10 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
             "9000000000000\n0\n0\n",
         );
         instance.start_verifier();
-        wait_for("the lists", || instance.run("user status").code == 0);
+        wait_for("the lists", || {
+            let status: serde_json::Value = instance.run("status --json").stdout.parse().unwrap();
+            status["lacks_lists"] == false
+        });
     }
     // Nothing else goes by that clock.
     instance.clock = None;
@@ -244,18 +247,6 @@ fn what_came_through_the_help_desk_is_shown_before_a_promotion_and_ends_with_its
             instance.path("mailbox")
         )
     });
-}
-
-#[test]
-fn the_console_of_an_earlier_release_works_with_its_files_unchanged() {
-    let instance = LoginInstance::start();
-    CommandOutput::from(
-        story(&instance, "console")
-            .env("EARLIER", "1")
-            .output()
-            .unwrap(),
-    )
-    .ok();
 }
 
 #[test]

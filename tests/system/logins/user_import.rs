@@ -153,7 +153,7 @@ fn the_nightly_import_follows_slapd_and_its_failure_shows() {
     );
     assert!(
         instance
-            .run("user status")
+            .run("status")
             .ok()
             .contains("\nimport    failed at")
             && shows_as_failed()
@@ -162,7 +162,7 @@ fn the_nightly_import_follows_slapd_and_its_failure_shows() {
     change("dn: uid=ben,dc=example\nchangetype: modify\nreplace: mail\nmail: ben@example.com\n");
     export().ok();
     import().ok();
-    assert!(instance.json("user status")["last_import"]["due"].is_number() && !shows_as_failed());
+    assert!(instance.json("status")["last_import"]["due"].is_number() && !shows_as_failed());
 
     drop(slapd);
     assert_ne!(export().code, 0);

@@ -297,7 +297,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
         "callers who trust console-tls-ca.pem",
     );
 
-    west.sh("dta certificate install west --root . --self-signed --force")
+    west.sh("dta certificate install --instance west --root . --self-signed --force")
         .ok();
     west.servers[2].signal(Signal::HUP);
     wait_for("the reload", || {

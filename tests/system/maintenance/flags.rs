@@ -164,9 +164,9 @@ fn a_login_that_is_set_up_refuses_each_flag_that_says_something_else() {
     start("--self-signed --recovery-key ../recovery-key --admin kim").ok();
 
     let plain =
-        "dta login request http://localhost:1 --name plain --customer plain --root . --out ../plain
+        "dta login request http://localhost:1 --instance plain --customer plain --root . --out ../plain
         dta customer accept ../plain --yes --socket ../east/run/dta/east/operator.sock --out answer
-        dta login start answer --single-dta --name plain --root . --yes --admin kim --self-signed";
+        dta login start answer --single-dta --instance plain --root . --yes --admin kim --self-signed";
     let console = format!(" --console http://localhost:{}", free_port());
     assert_output_contains(
         login.sh(&(plain.to_owned() + &console)).failed(2),

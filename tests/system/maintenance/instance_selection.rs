@@ -49,9 +49,7 @@ fn each_verb_finds_its_instance_by_name_and_never_guesses_among_several() {
     ] {
         assert_output_contains(dta(line).ok(), "kim");
     }
-    for line in ["login acknowledge", "user acknowledge"] {
-        assert_output_contains(dta(line).stderr, "no unknown request");
-    }
+    assert_output_contains(dta("login acknowledge").stderr, "no unknown request");
     assert_output_contains(dta("audit verify").ok(), "verified");
     assert_output_contains(dta("audit show --event customer-added").ok(), "localhost");
     assert_output_contains(dta("lock shop").failed(2), "no D-TA here is called shop");

@@ -192,7 +192,7 @@ impl DeployedMachine {
         self.servers = start(&self.root, &self.name, roles).into();
         if is_login {
             wait_for("the lists", || {
-                self.sh(&format!("dta user status {VERIFIER}")).code == 0
+                self.sh(&format!("dta status {VERIFIER}")).code == 0
             });
         }
     }
@@ -278,7 +278,7 @@ impl DeployedMachine {
     }
 
     fn status(&self) -> Value {
-        json(self.sh(&format!("dta user status --json {VERIFIER}")))
+        json(self.sh(&format!("dta status --json {VERIFIER}")))
     }
 }
 

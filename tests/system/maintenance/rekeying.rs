@@ -101,7 +101,7 @@ impl DeployedMachine {
         self.as_attacker("server-share").ok();
 
         // The verifier judges no request from the second in which its notes began.
-        let status = || self.sh(&format!("dta user status {VERIFIER}")).stdout;
+        let status = || self.sh(&format!("dta status {VERIFIER}")).stdout;
         wait_for("the alarm", || {
             self.as_attacker(&format!("client-share --identity {:064}", 1))
                 .ok();
@@ -483,10 +483,7 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
         "--yes",
     );
     login.warns_of("localhost at west");
-    assert_output_contains(
-        login.sh(&format!("dta user status {VERIFIER}")).stdout,
-        warning,
-    );
+    assert_output_contains(login.sh(&format!("dta status {VERIFIER}")).stdout, warning);
 
     let acknowledged = login.sh(&format!("dta login acknowledge --yes {VERIFIER}"));
     assert_output_contains(&acknowledged.stderr, warning);

@@ -100,7 +100,7 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
             )
         };
         wait_for("a longer log than a new one", || {
-            login.sh(&format!("dta user status {VERIFIER}")).ok();
+            login.sh(&format!("dta status {VERIFIER}")).ok();
             login.enrol("invite", "kim");
             seen(&login) > 12
         });

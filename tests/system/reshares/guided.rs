@@ -211,7 +211,10 @@ fn a_plan_that_is_swapped_after_its_approval_or_its_request_gets_nowhere() {
         said(&dta, &format!("{swap}; reshare"), WAITING),
         "xena approved a different plan",
     );
-    assert_contains(said(&dta, "dta reshare --show", 4), "no reshare is open");
+    assert_contains(
+        said(&dta, "dta ceremony reshare --show", 4),
+        "no reshare is open",
+    );
 
     // The operator can strike the approvers from his own copy, but not from the holders'.
     let strike = format!(

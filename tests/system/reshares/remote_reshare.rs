@@ -46,9 +46,9 @@ impl ReshareDriver<'_> {
         let answer = self.dta.arg(&format!("{name}.txt"));
         let out = self.dta.arg(&format!("{name}-share"));
         let passphrase = self.dta.arg("passphrase");
-        let mut arguments = vec!["ceremony", "reshare", &plan, "--remote", request];
+        let mut arguments = vec!["answer", request, "--purpose", "reshare", "--plan", &plan];
         arguments.extend(["--holder-key", &key, "--passphrase-file", &passphrase]);
-        arguments.extend(["--answer", &answer, "--out", &out]);
+        arguments.extend(["--out", &answer, "--dir", &out]);
         arguments.extend(more);
         let fingerprints = fingerprint_flags(&self.dta.path("reshare.toml"));
         arguments.extend(fingerprints.iter().map(String::as_str));

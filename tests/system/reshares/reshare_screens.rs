@@ -103,8 +103,8 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
         printed += &at_a_terminal(
             &dta,
             &format!(
-                "{reshare} --remote request.txt --share {share:?} --holder-key {key:?} \
-                 --out {name:?} --answer {answer:?}"
+                "answer request.txt --purpose reshare --plan reshare.toml --share {share:?} \
+                 --holder-key {key:?} --dir {name:?} --out {answer:?}"
             ),
             &answers,
         );

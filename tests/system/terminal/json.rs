@@ -69,7 +69,14 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
     let key = dta.key_name(1);
     let people = ["--share", &share, "--holder-key", &key, "--json"];
     let here = [&["unlock", "--socket", &socket][..], &people].concat();
-    let elsewhere = ["unlock", "--remote", "request.txt", "--out", "answer.txt"];
+    let elsewhere = [
+        "answer",
+        "request.txt",
+        "--purpose",
+        "unlock",
+        "--out",
+        "answer.txt",
+    ];
     let elsewhere = [&elsewhere[..], &people].concat();
     for words in [&elsewhere, &here] {
         let mut terminal = dta.on_terminal_into_a_file(words);

@@ -201,7 +201,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let yes = [("Passphrase for", PASSPHRASE), YES];
     let printed = long.shows(
         &format!(
-            "unlock --remote request.txt --out answer.txt --share {first:?} --holder-key {one:?}"
+            "answer request.txt --purpose unlock --out answer.txt --share {first:?} --holder-key {one:?}"
         ),
         &yes,
     );
@@ -247,11 +247,15 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
         &["ceremony", "reshare", "--request", "--out", "far.txt"],
     );
     let remote = [
-        "--remote",
+        "answer",
         "far.txt",
-        "--out",
+        "--purpose",
+        "reshare",
+        "--plan",
+        "next.toml",
+        "--dir",
         "far",
-        "--answer",
+        "--out",
         "far-1.txt",
     ];
     let people = ["--share", &first, "--holder-key", &one];
@@ -261,7 +265,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
         .each_ref()
         .map(|words| (FINGERPRINT_PROMPT, words.as_str()));
     let pins = [&yes[..1], &heard, &[YES, ("PIN:", "")]].concat();
-    let printed = long.shows(&[&reshare[..], &remote, &people].concat(), &pins);
+    let printed = long.shows(&[&remote[..], &people].concat(), &pins);
     for person in ["2", "unlocknew", "domain", "newdomain"] {
         let name = long.name(person);
         assert!(printed.contains(&name), "{name}: {printed}");

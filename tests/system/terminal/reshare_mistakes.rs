@@ -26,9 +26,9 @@ impl ReshareDriver<'_> {
 fn first_holder_answers_from_afar(dta: &Dta) -> Pty {
     let share = relative_path(dta, &dta.share(1));
     let key = dta.key_name(1);
-    let mut remote = vec!["ceremony", "reshare", "reshare.toml"];
-    remote.extend(["--remote", "request.txt", "--share", &share]);
-    remote.extend(["--holder-key", &key, "--out", "far", "--answer", "far.txt"]);
+    let mut remote = vec!["answer", "request.txt", "--purpose", "reshare"];
+    remote.extend(["--plan", "reshare.toml", "--share", &share]);
+    remote.extend(["--holder-key", &key, "--dir", "far", "--out", "far.txt"]);
     let mut terminal = dta.on_terminal("vt100", &remote);
     terminal
         .answer("Passphrase for", PASSPHRASE)

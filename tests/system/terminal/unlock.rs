@@ -65,7 +65,7 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
         let key = dta.holder_key(number);
         let answer = format!("answer-{number}.txt");
         let arguments = format!(
-            "unlock --remote request.txt --out {answer:?} --share {share:?} --holder-key {key:?}"
+            "answer request.txt --purpose unlock --out {answer:?} --share {share:?} --holder-key {key:?}"
         );
         let mut terminal = dta.on_terminal("vt100", &arguments);
         terminal.answer("Passphrase for", PASSPHRASE);
@@ -75,7 +75,7 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
         assert_plain(&shown.stdout);
         assert_no_secret(&shown.stdout);
         printed.push_str(&format!(
-            "$ dta unlock --remote request.txt --out {answer} --share {} --holder-key {}.holder\n{}\n",
+            "$ dta answer request.txt --purpose unlock --out {answer} --share {} --holder-key {}.holder\n{}\n",
             share.file_name().unwrap().to_string_lossy(),
             dta.holder(number),
             shown.stdout
@@ -97,7 +97,7 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let arguments = format!(
-        "unlock --remote request.txt --out answer.txt --share {share:?} --holder-key {key:?}"
+        "answer request.txt --purpose unlock --out answer.txt --share {share:?} --holder-key {key:?}"
     );
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);
@@ -158,7 +158,7 @@ fn nobody_types_a_passphrase_for_an_unlock_that_cannot_succeed() {
         refuses(line, "missing.");
     }
     refuses(
-        "unlock --remote request.txt --out proxy.toml KEY --share my.share",
+        "answer request.txt --purpose unlock --out proxy.toml KEY --share my.share",
         "already exists",
     );
     refuses(

@@ -95,7 +95,7 @@ fn every_screen_fits_eighty_columns() {
             &format!("hsm list --socket {socket:?}"),
             &format!("hsm plan --remove {serial:?} --socket {socket:?}"),
             &format!("hsm add --show --socket {socket:?}"),
-            &format!("hsm abort --socket {socket:?}"),
+            &format!("hsm add --abort --socket {socket:?}"),
             &format!("customer retire acme k1 --yes k1 --socket {socket:?}"),
             &format!("customer list --socket {socket:?}"),
             &format!("customer show acme --socket {socket:?}"),

@@ -158,7 +158,7 @@ fn the_token_of_an_aborted_addition_gets_no_share_although_m_holders_have_signed
 
     // The token is down at the abort, so it keeps its node key.
     token.kill();
-    dta.operator("hsm abort").ok();
+    dta.operator("hsm add --abort").ok();
     token.start_with(process::dta()).unwrap();
 
     let text = fs::read(dta.path("last.txt")).unwrap();
