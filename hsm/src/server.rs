@@ -9,7 +9,6 @@
 //! It never takes over the socket of a live process, and never logs a PIN, a plaintext or a signature.
 
 mod connection;
-mod systemd;
 
 use std::fs;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -18,6 +17,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use base::service_manager;
 use base::unix_listener::{LockedUnixListener, SocketBindError};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
@@ -88,10 +88,12 @@ pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError
     let connections = Arc::new(HsmConnectionSet::new(token.clone(), config));
     let mut outcome = Ok(());
     tracing::info!(socket = %config.socket.display(), "dta hsm is ready");
-    systemd::notify("READY=1");
+    notify("READY=1");
 
     while shutdown.wait_for(listener.as_fd()) {
-        if systemd::is_supervised() && token.unavailable_for(Instant::now()) >= RESTART_AFTER {
+        if service_manager::is_supervised()
+            && token.unavailable_for(Instant::now()) >= RESTART_AFTER
+        {
             tracing::error!(
                 "the token is still unavailable; exiting so that systemd restarts dta hsm and reloads the library"
             );
@@ -105,7 +107,7 @@ pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError
         }
     }
 
-    systemd::notify("STOPPING=1");
+    notify("STOPPING=1");
     tracing::info!("dta hsm is stopping");
     drop(listener);
     if !connections.drain(DRAIN_TIMEOUT) {
@@ -127,6 +129,12 @@ pub fn run(config: &Config, shutdown: &HsmShutdownSignal) -> Result<(), HsmError
         let _ = fs::remove_file(config.login_marker_path());
     }
     outcome
+}
+
+fn notify(state: &str) {
+    if let Err(error) = service_manager::notify(state) {
+        tracing::warn!(%error, state, "cannot notify the service manager");
+    }
 }
 
 /// Binds `config.socket` with mode 0600, or 0660 if other users are allowed. In that case the socket's group, which is

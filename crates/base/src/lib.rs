@@ -24,6 +24,8 @@ pub mod json;
 pub mod paths;
 pub mod plural;
 pub mod release;
+#[cfg(target_os = "linux")]
+pub mod service_manager;
 #[cfg(feature = "signatures")]
 pub mod signature;
 pub mod sync;

@@ -1,11 +1,8 @@
 //! How a server process starts and stops: logs, hardening, readiness, signals.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 use std::pin::{Pin, pin};
-use std::time::Duration;
 
 use base::{Error, ExitKind, Result};
 use rustix::process::{
@@ -161,25 +158,9 @@ pub fn notify_stopping() {
 }
 
 fn notify(state: &str) {
-    let Some(address) = std::env::var_os("NOTIFY_SOCKET") else {
-        return;
-    };
-    if let Err(error) = notify_to(&address, state) {
+    if let Err(error) = base::service_manager::notify(state) {
         tracing::warn!(%error, "cannot notify the service manager: {state}");
     }
-}
-
-fn notify_to(address: &std::ffi::OsStr, state: &str) -> io::Result<()> {
-    use std::os::unix::ffi::OsStrExt;
-    let target = match address.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
-        path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
-    };
-
-    let socket = UnixDatagram::unbound()?;
-    socket.set_write_timeout(Some(Duration::from_secs(5)))?;
-    socket.send_to_addr(state.as_bytes(), &target)?;
-    Ok(())
 }
 
 /// Set this variable to `stdin` to make a server exit when its standard input closes. It then ends with its parent,

@@ -7,19 +7,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Sends `state` to `$NOTIFY_SOCKET`, if set. It is not an error if the supervisor is not listening.
-pub(super) fn notify(state: &str) {
-    let Some(address) = std::env::var_os("NOTIFY_SOCKET") else {
-        return;
-    };
-    if let Err(error) = send(&address, state) {
-        tracing::warn!(%error, state, "cannot notify the service manager");
-    }
+const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
+
+/// Sends `state` to the service manager, if there is one.
+pub fn notify(state: &str) -> io::Result<()> {
+    std::env::var_os(SOCKET_VARIABLE).map_or(Ok(()), |address| send(&address, state))
 }
 
 /// Whether systemd started this process, and will therefore restart it.
-pub(super) fn is_supervised() -> bool {
-    std::env::var_os("NOTIFY_SOCKET").is_some()
+pub fn is_supervised() -> bool {
+    std::env::var_os(SOCKET_VARIABLE).is_some()
 }
 
 fn send(address: &OsStr, state: &str) -> io::Result<()> {
