@@ -59,36 +59,16 @@ impl<const N: usize> FromStr for Hex<N> {
     type Err = HexError;
 
     fn from_str(text: &str) -> Result<Self, HexError> {
-        decode(text.as_bytes()).map(Self).ok_or_else(|| HexError {
+        let mut bytes = [0; N];
+        if text.len() == 2 * N && base16ct::lower::decode(text, &mut bytes).is_ok() {
+            return Ok(Self(bytes));
+        }
+
+        Err(HexError {
             expected: 2 * N,
             found: text.chars().count(),
         })
     }
-}
-
-/// Startup decodes millions of tags. The `hex` crate branches on each digit, and takes several times as long.
-fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
-    const VALUES: [u8; 256] = {
-        let mut values = [u8::MAX; 256];
-        let mut value = 0;
-        while value < 16 {
-            values[b"0123456789abcdef"[value] as usize] = value as u8;
-            value += 1;
-        }
-        values
-    };
-
-    if digits.len() != 2 * N {
-        return None;
-    }
-
-    let mut seen = 0;
-    let bytes = std::array::from_fn(|at| {
-        let [high, low] = [2 * at, 2 * at + 1].map(|at| VALUES[usize::from(digits[at])]);
-        seen |= high | low;
-        high << 4 | low
-    });
-    (seen < 16).then_some(bytes)
 }
 
 impl<const N: usize> Serialize for Hex<N> {
@@ -113,7 +93,7 @@ mod tests {
     fn hex_is_lower_case_and_of_the_right_length_only() {
         assert_eq!("00ff".parse::<Hex<2>>().unwrap(), Hex([0, 255]));
         assert_eq!(Hex([0, 255]).to_string(), "00ff");
-        for wrong in ["00FF", "00f", "00ffff", "zzzz", ""] {
+        for wrong in ["00FF", "00", "00f", "00ffff", "zzzz", ""] {
             assert_eq!(
                 wrong.parse::<Hex<2>>().unwrap_err().to_string(),
                 format!(

@@ -23,7 +23,7 @@ use vsss_rs::{
 };
 use zeroize::Zeroizing;
 
-use crate::ids::{ShareIndex, Threshold, decode_lower_hex};
+use crate::ids::{ShareIndex, Threshold};
 use crate::quorum_secret::QuorumSecret;
 
 type PolynomialPoint = PrimeFieldShare<Scalar>;
@@ -200,7 +200,9 @@ impl TryFrom<Vec<String>> for FeldmanCommitments {
 
     fn try_from(texts: Vec<String>) -> Result<Self, CommitmentsError> {
         let decode = |(at, text): (usize, &String)| {
-            decode_lower_hex(text).ok_or(CommitmentsError::Point { number: at + 1 })
+            text.parse()
+                .map(|base::Hex(bytes)| bytes)
+                .map_err(|_| CommitmentsError::Point { number: at + 1 })
         };
         let points: Result<Vec<_>, _> = texts.iter().enumerate().map(decode).collect();
         Self::from_compressed(&points?)

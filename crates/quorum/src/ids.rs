@@ -202,9 +202,9 @@ macro_rules! hex_id {
             type Err = IdError;
 
             fn from_str(text: &str) -> Result<Self, IdError> {
-                decode_lower_hex(text)
-                    .map(Self)
-                    .ok_or(IdError { what: $what, bytes: $bytes })
+                text.parse()
+                    .map(|base::Hex(bytes)| Self(bytes))
+                    .map_err(|_| IdError { what: $what, bytes: $bytes })
             }
         }
 
@@ -264,16 +264,6 @@ impl From<ManifestHash> for AuthorityId {
     fn from(genesis: ManifestHash) -> Self {
         Self(genesis.0)
     }
-}
-
-/// Decodes exactly `2 * N` lower-case hex digits. Each value has one encoding, so ids can be compared as text.
-pub(crate) fn decode_lower_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.bytes().any(|b| b.is_ascii_uppercase()) {
-        return None;
-    }
-    let mut bytes = [0; N];
-    hex::decode_to_slice(text, &mut bytes).ok()?;
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::feldman::to_be_bytes;
-use crate::ids::{SetId, decode_lower_hex};
+use crate::ids::SetId;
 
 /// The scalar that the holders of one set share: uniform in `1..r`. Wiped when dropped, neither cloned nor printed.
 pub struct QuorumSecret(Box<Zeroizing<Scalar>>);
@@ -119,9 +119,8 @@ impl TryFrom<String> for DomainPublicKey {
     type Error = DomainPublicKeyError;
 
     fn try_from(text: String) -> Result<Self, DomainPublicKeyError> {
-        decode_lower_hex(&text)
-            .map(Self)
-            .ok_or(DomainPublicKeyError)
+        let base::Hex(bytes) = text.parse().map_err(|_| DomainPublicKeyError)?;
+        Ok(Self(bytes))
     }
 }
 

@@ -11,8 +11,6 @@ use base::signature::{Ed25519Signer, verifies_ed25519};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::ids::decode_lower_hex;
-
 /// What a signature is for: the first line of the signed bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SignaturePurpose(&'static str);
@@ -138,7 +136,8 @@ impl FromStr for HolderKey {
     type Err = HolderKeyError;
 
     fn from_str(text: &str) -> Result<Self, HolderKeyError> {
-        Self::from_bytes(decode_lower_hex(text).ok_or(HolderKeyError::Hex)?)
+        let base::Hex(bytes) = text.parse().map_err(|_| HolderKeyError::Hex)?;
+        Self::from_bytes(bytes)
     }
 }
 
@@ -189,7 +188,8 @@ impl TryFrom<String> for HolderSignature {
     type Error = SignatureInvalid;
 
     fn try_from(text: String) -> Result<Self, SignatureInvalid> {
-        decode_lower_hex(&text).map(Self).ok_or(SignatureInvalid)
+        let base::Hex(bytes) = text.parse().map_err(|_| SignatureInvalid)?;
+        Ok(Self(bytes))
     }
 }
 
