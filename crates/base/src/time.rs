@@ -74,6 +74,7 @@ impl FromStr for Timestamp {
     }
 }
 
+/// A start parses the time of every log entry, and the parsers of the crate `time` take several times as many instructions.
 fn parse(text: &[u8]) -> Option<Timestamp> {
     let shape = b"dddd-dd-ddTdd:dd:dd.dddZ";
     let fits = text.len() == shape.len()

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::AddressError;
@@ -11,60 +12,21 @@ use super::AddressError;
 /// An address range in CIDR notation, such as `192.0.2.0/24` or `2001:db8::/32`. Each range has one spelling.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct IpRange {
-    first: IpAddr,
-    /// At most 32 for IPv4 and 128 for IPv6.
-    prefix: u8,
-}
+pub struct IpRange(IpNet);
 
 impl IpRange {
     /// Whether the range contains `address`. An IPv4-mapped IPv6 address counts as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        address.is_ipv4() == self.first.is_ipv4()
-            && network(address, self.prefix) == network(self.first, self.prefix)
+        self.0.contains(&address.to_canonical())
     }
 
     /// Whether `ranges` together contain every address of this range.
     pub fn is_within<'a>(&self, ranges: impl IntoIterator<Item = &'a Self>) -> bool {
-        let same_family = |range: &&Self| range.first.is_ipv4() == self.first.is_ipv4();
-        let mut spans: Vec<_> = ranges
-            .into_iter()
-            .filter(same_family)
-            .map(Self::span)
-            .collect();
-        spans.sort_unstable();
-
-        let (mut next, end) = self.span();
-        for (first, last) in spans {
-            if (first..=last).contains(&next) {
-                if last >= end {
-                    return true;
-                }
-                next = last + 1;
-            }
-        }
-
-        false
+        let networks = Vec::from_iter(ranges.into_iter().map(|range| range.0));
+        IpNet::aggregate(&networks)
+            .iter()
+            .any(|network| network.contains(&self.0))
     }
-
-    /// The range's first and last address, as numbers.
-    fn span(&self) -> (u128, u128) {
-        let unused = if self.first.is_ipv4() { 96 } else { 0 };
-        let hosts = u128::MAX.checked_shr(unused + u32::from(self.prefix));
-        let first = network(self.first, self.prefix);
-        (first, first | hosts.unwrap_or(0))
-    }
-}
-
-/// The address as a number, with all bits after the prefix cleared.
-fn network(address: IpAddr, prefix: u8) -> u128 {
-    let (bits, width) = match address {
-        IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
-        IpAddr::V6(address) => (address.to_bits(), 128),
-    };
-    let host = width - u32::from(prefix);
-    bits.checked_shr(host).unwrap_or(0) << (host % 128)
 }
 
 impl FromStr for IpRange {
@@ -76,44 +38,29 @@ impl FromStr for IpRange {
             text: text.to_owned(),
         };
 
-        let (address, prefix) = match text.split_once('/') {
-            Some((address, prefix)) => (address, Some(prefix)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().map_err(|_| malformed())?;
-        let width: u8 = if address.is_ipv4() { 32 } else { 128 };
-        let prefix = match prefix {
-            None => width,
-            Some(digits) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                digits.parse().map_err(|_| malformed())?
-            }
-            Some(_) => return Err(malformed()),
+        let network: IpNet = match text.parse::<IpAddr>() {
+            Ok(address) => address.into(),
+            Err(_) => text.parse().map_err(|_| malformed())?,
         };
 
         // An IPv4-mapped IPv6 range would never match.
-        if prefix > width || address.to_canonical() != address {
+        if network.addr().to_canonical() != network.addr() {
             return Err(malformed());
         }
-
-        let first = network(address, prefix);
-        let first = match address {
-            IpAddr::V4(_) => IpAddr::V4(u32::try_from(first).expect("32 bits went in").into()),
-            IpAddr::V6(_) => IpAddr::V6(first.into()),
-        };
-        if first != address {
+        if network.trunc() != network {
             return Err(AddressError::HostBits {
                 text: text.to_owned(),
-                range: Self { first, prefix }.to_string(),
+                range: network.trunc().to_string(),
             });
         }
 
-        Ok(Self { first, prefix })
+        Ok(Self(network))
     }
 }
 
 impl fmt::Display for IpRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.prefix)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -161,6 +108,7 @@ mod tests {
             (["192.0.2.0/25", "192.0.2.192/26"], false),
             (["192.0.2.0/25", "192.0.2.128/26"], false),
             (["192.0.2.0/25", "::/0"], false),
+            (["0.0.0.0/0", "::/0"], true),
         ] {
             let others = others.map(|text| text.parse::<IpRange>().unwrap());
             let range: IpRange = "192.0.2.0/24".parse().unwrap();

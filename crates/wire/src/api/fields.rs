@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use time::{Date, Month};
+use time::Date;
+use time::macros::format_description;
 use zeroize::Zeroizing;
 
 use crate::problem::{Problem, ProblemType};
@@ -210,19 +211,12 @@ impl FromStr for PermitDate {
 }
 
 fn parse_date(text: &str) -> Option<PermitDate> {
-    let bytes = text.as_bytes();
-    let shape = bytes.len() == 10
-        && bytes.iter().enumerate().all(|(at, byte)| match at {
-            4 | 7 => *byte == b'-',
-            _ => byte.is_ascii_digit(),
-        });
-    if !shape {
+    // `[year]` also accepts a sign, and a date has only one spelling.
+    if text.len() != "YYYY-MM-DD".len() {
         return None;
     }
 
-    let month = Month::try_from(text[5..7].parse::<u8>().ok()?).ok()?;
-    let date =
-        Date::from_calendar_date(text[..4].parse().ok()?, month, text[8..].parse().ok()?).ok()?;
+    let date = Date::parse(text, format_description!("[year]-[month]-[day]")).ok()?;
     let day = date.to_julian_day().checked_sub(UNIX_EPOCH_JULIAN_DAY)?;
     u32::try_from(day).ok().map(PermitDate)
 }
@@ -232,8 +226,7 @@ impl fmt::Display for PermitDate {
         let date = self
             .calendar_date()
             .expect("only days with a calendar date are constructed");
-        let month = u8::from(date.month());
-        write!(f, "{:04}-{month:02}-{:02}", date.year(), date.day())
+        write!(f, "{date}")
     }
 }
 
