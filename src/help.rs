@@ -4,9 +4,6 @@
 
 use cli_support::terminal_io;
 
-/// The maximum width of a help line.
-const COLUMNS: usize = 80;
-
 /// What `dta --help` lists: a heading for each kind of reader, and one line for each command.
 const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
@@ -212,6 +209,11 @@ fn format_subcommands(command: clap::Command) -> clap::Command {
 /// `clap` wraps every help line except the usage line.
 fn wrap_usage(command: &mut clap::Command) -> Option<String> {
     let usage = command.render_usage().to_string();
+    // A command has laid out its own usage.
+    if usage.trim_end().contains('\n') {
+        return None;
+    }
+
     let label = "Usage: ";
     let lines = terminal_io::wrap_lines(label, usage.trim_start_matches(label));
     let broken = || lines.join("\n").trim_start_matches(label).to_owned();
@@ -230,32 +232,7 @@ fn wrap_examples(text: &str) -> String {
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Wraps a command onto as few lines as possible. A flag stays with its value, unless the value is a hash, which fills
-/// a line.
 fn wrap_command(command: &str) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    for word in command.split_whitespace() {
-        match parts.last_mut() {
-            Some(part) if !word.starts_with("--") && word.len() < COLUMNS / 2 => {
-                part.push(' ');
-                part.push_str(word);
-            }
-            _ => parts.push(word.to_owned()),
-        }
-    }
-
-    let mut lines = vec![String::from(" ")];
-    for part in parts {
-        let last = lines.last_mut().expect("there is a first line");
-        // Room for a backslash, too.
-        if last.len() + 1 + part.len() + 2 > COLUMNS && !last.trim().is_empty() {
-            last.push_str(" \\");
-            lines.push(format!("    {part}"));
-        } else {
-            last.push(' ');
-            last.push_str(&part);
-        }
-    }
-
+    let lines = terminal_io::wrap_command(" ", command.split_whitespace());
     lines.join("\n")
 }

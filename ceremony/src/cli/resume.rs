@@ -4,12 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use base::Error;
+use base::paths::shell_quote;
 use cli_support::terminal_io;
 
 use crate::failure::{CeremonyFailure, FileExistsError};
-
-/// The width of a printed command. It leaves room for ` \` within 80 columns.
-const COLUMNS: usize = 77;
 
 /// Reports what was removed, what is left and how to continue, and returns the error. Prints nothing if nothing was
 /// started.
@@ -96,52 +94,25 @@ fn unused_directory(path: &Path) -> PathBuf {
         .expect("there are fewer directories than numbers")
 }
 
-/// Wraps a command into lines for a shell. A flag and its value stay on one line.
+/// Quotes a command for a shell, and wraps it into lines.
 fn wrap_command(
     program: &str,
     words: &[String],
     instead: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<String> {
-    let mut lines = vec![program.to_owned()];
-    let mut words = words.iter().peekable();
-    while let Some(word) = words.next() {
-        let mut part = substitute_and_quote(word, instead);
-        if word.starts_with("--")
-            && let Some(value) = words.next_if(|next| !next.starts_with("--"))
-        {
-            part.push(' ');
-            part.push_str(&substitute_and_quote(value, instead));
-        }
-
-        let last = lines.last_mut().expect("there is a first line");
-        if last.chars().count() + 1 + part.chars().count() <= COLUMNS {
-            last.push(' ');
-            last.push_str(&part);
-        } else {
-            last.push_str(" \\");
-            lines.push(format!("    {part}"));
-        }
-    }
-    lines
+    let quoted = Vec::from_iter(words.iter().map(|word| substitute_and_quote(word, instead)));
+    terminal_io::wrap_command(program, quoted.iter().map(String::as_str))
 }
 
 /// Quotes a word, or the value of `--flag=value`, for a shell, and substitutes the directory that `instead` returns.
 fn substitute_and_quote(word: &str, instead: &dyn Fn(&str) -> Option<String>) -> String {
-    if let Some((flag, value)) = word.split_once('=')
-        && flag.starts_with("--")
-        && let Some(other) = instead(value)
-    {
-        return shell_quote(&format!("{flag}={other}"));
+    let quote = |word: &str| shell_quote(Path::new(instead(word).as_deref().unwrap_or(word)));
+    match word.split_once('=') {
+        Some((flag, value)) if flag.starts_with("--") => {
+            format!("{}={}", shell_quote(Path::new(flag)), quote(value))
+        }
+        _ => quote(word),
     }
-    shell_quote(&instead(word).unwrap_or_else(|| word.to_owned()))
-}
-
-fn shell_quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -168,7 +139,7 @@ mod tests {
         ];
         let lines = of(&typed, &|_| None);
         assert!(
-            lines.len() > 1 && lines.iter().all(|line| line.len() < 80),
+            lines.len() > 1 && lines.iter().all(|line| line.len() <= 80),
             "{lines:#?}"
         );
         let script = lines.join("\n").replacen("  dta", "printf '%s\\n'", 1);

@@ -130,10 +130,7 @@ impl ScriptEntry {
     fn to_text(&self) -> String {
         let boxed = |head: &str, mark: &str, text: &str| {
             let text = format!("{mark}{text}");
-            let mut lines = Vec::from_iter(
-                text.split('\n')
-                    .flat_map(|line| wrapped(line, COLUMNS - 26)),
-            );
+            let mut lines = wrapped(&text, COLUMNS - 26);
             let first = lines.remove(0);
             let mut out = format!(
                 "{head:>HEAD_COLUMNS$}  {first:<width$} [______]\n",
@@ -206,24 +203,7 @@ impl ScriptEntry {
 
 /// Wraps between words to `width` columns. A word longer than that is split at the end of the line.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split(' ') {
-        let mut rest: Vec<char> = word.chars().collect();
-        loop {
-            let last = lines.last_mut().expect("there is a first line");
-            let used = last.chars().count();
-            let gap = usize::from(used > 0);
-
-            if used + gap + rest.len() <= width {
-                last.push_str(&" ".repeat(gap));
-                last.extend(rest);
-                break;
-            }
-            if used == 0 {
-                last.extend(rest.drain(..width));
-            }
-            lines.push(String::new());
-        }
-    }
-    lines
+    let options =
+        textwrap::Options::new(width).word_splitter(textwrap::WordSplitter::NoHyphenation);
+    Vec::from_iter(textwrap::wrap(text, options).into_iter().map(String::from))
 }

@@ -304,23 +304,61 @@ fn wrap_prompt(question: &str) -> String {
 /// Wraps `text` after `head` to 80 columns. Later lines are indented to align with the text. `head` is never broken.
 #[must_use]
 pub fn wrap_lines(head: &str, text: &str) -> Vec<String> {
+    if text.trim().is_empty() {
+        return vec![head.trim_end().to_owned()];
+    }
+
     let indent = " ".repeat(head.chars().count());
-    let mut lines = vec![head.to_owned()];
-    for word in text.split(' ') {
+    // A path, a flag or a hash must stay whole, so that it can be copied.
+    let options = textwrap::Options::new(COLUMNS - 1)
+        .initial_indent(head)
+        .subsequent_indent(&indent)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+
+    let lines = textwrap::wrap(text, options);
+    Vec::from_iter(lines.iter().map(|line| line.trim_end().to_owned()))
+}
+
+/// Wraps a command onto as few lines as possible, which a shell reads as one. `words` are quoted already. A flag stays with
+/// its value, unless the value fits on a line only without the flag.
+#[must_use]
+pub fn wrap_command<'a>(program: &str, words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    const INDENT: &str = "    ";
+    const CONTINUATION: &str = " \\";
+    let fits = |start: &str, next: &str| {
+        start.chars().count() + 1 + next.chars().count() + CONTINUATION.len() <= COLUMNS
+    };
+
+    let stays_with = |part: &str, word: &str| {
+        let is_bare_flag = part.starts_with("--") && !part.contains(' ');
+        fits(&format!("{INDENT}{part}"), word) || (is_bare_flag && !fits(&INDENT[1..], word))
+    };
+
+    let mut parts: Vec<String> = Vec::new();
+    for word in words {
+        match parts.last_mut() {
+            Some(part) if !word.starts_with("--") && stays_with(part, word) => {
+                part.push(' ');
+                part.push_str(word);
+            }
+            _ => parts.push(word.to_owned()),
+        }
+    }
+
+    let mut lines = vec![program.to_owned()];
+    for part in parts {
         let last = lines.last_mut().expect("there is a first line");
-        let fits = last.chars().count() + word.chars().count() < COLUMNS;
-        if fits || text.is_empty() || last.trim().is_empty() {
-            last.push_str(word);
+        if fits(last, &part) {
             last.push(' ');
+            last.push_str(&part);
         } else {
-            lines.push(format!("{indent}{word} "));
+            last.push_str(CONTINUATION);
+            lines.push(format!("{INDENT}{part}"));
         }
     }
 
     lines
-        .iter()
-        .map(|line| line.trim_end().to_owned())
-        .collect()
 }
 
 /// The number of rows if the screen is a terminal, or 0 if the terminal does not report it.
