@@ -8,6 +8,7 @@ use base::files;
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::output;
+use encoding_rs::Encoding;
 use login::email::PhoneNumber;
 use login::lineage::DeviceLineage;
 use login::roster::UserRoster;
@@ -204,6 +205,9 @@ struct UserImportArgs {
     file: PathBuf,
     #[command(flatten)]
     how: InvitationDeliveryArgs,
+    /// The list's encoding, such as windows-1252 or shift_jis [default: UTF-8, or UTF-16 with a byte-order mark].
+    #[arg(long, value_name = "LABEL", value_parser = parse_encoding)]
+    encoding: Option<&'static Encoding>,
     /// The column with stable ids, which survive a rename [default: the directory's id column, such as objectId].
     #[arg(long, value_name = "TITLE")]
     id_column: Option<String>,
@@ -581,9 +585,9 @@ fn read_list(args: &UserImportArgs) -> Result<UserRoster> {
     let file = &args.file;
     let now = login_server::verifier::now();
     let bytes = files::read(file, MAX_IMPORT_FILE_LEN)?;
-    files::decode(file, &bytes)?;
 
     let options = roster::RosterOptions {
+        encoding: args.encoding,
         id_column: args.id_column.as_deref(),
         keep_going: args.keep_going,
         now,
@@ -595,6 +599,12 @@ fn read_list(args: &UserImportArgs) -> Result<UserRoster> {
         Error::new(ExitKind::Refused, "nothing was imported")
             .remedy_is("correct the list, then run this command again")
     })
+}
+
+fn parse_encoding(label: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(label.as_bytes()).ok_or(
+        "expected a label of the WHATWG Encoding Standard, such as windows-1252, windows-1251, gbk or shift_jis",
+    )
 }
 
 fn parse_phone_number(text: &str) -> Result<PhoneNumber, &'static str> {

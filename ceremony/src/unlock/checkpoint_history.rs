@@ -32,13 +32,7 @@ pub fn is_history(bytes: &[u8]) -> bool {
 
 /// Decodes the file so that invalid bytes damage only their own line.
 fn decode_text(bytes: &[u8]) -> String {
-    let as_utf8 = String::from_utf8_lossy(bytes);
-    // Each note has this dash. Without this check, one stray byte would have every line read as Windows-1252.
-    let is_utf8 = as_utf8.contains('\u{2014}');
-    match base::text::decode(bytes) {
-        Ok(text) if !is_utf8 => text.to_string(),
-        _ => as_utf8.trim_start_matches('\u{feff}').to_owned(),
-    }
+    encoding_rs::UTF_8.decode(bytes).0.into_owned()
 }
 
 /// Adds each authority's note, or the end of its log, to the history beside `seen_file`, unless that is its last line.

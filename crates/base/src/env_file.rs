@@ -17,6 +17,8 @@ pub struct EnvFile {
     /// Each name once, with its last value.
     pub variables: std::collections::BTreeMap<String, ZeroizingText>,
     pub warnings: Vec<String>,
+    /// The first line that is invalid or begins with `export`. A unit that loads the file itself would lack its variable.
+    pub first_line_not_for_systemd: Option<usize>,
 }
 
 impl EnvFile {
@@ -49,13 +51,13 @@ impl EnvFile {
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Self, NotPlainText> {
-        let text = decode(bytes)?;
+        let text = with_line_feeds(&text::decode(bytes)?);
         let mut file = Self::default();
         let mut rest = text.as_str();
         let mut number = 1;
 
         while !rest.is_empty() {
-            let (after, warning) = file.take_line(rest);
+            let (after, warning) = file.take_line(rest, number);
             file.warnings
                 .extend(warning.map(|what| format!("line {number}: {what}")));
             number += rest[..rest.len() - after.len()].matches('\n').count();
@@ -66,7 +68,7 @@ impl EnvFile {
     }
 
     /// Reads the first line of `text`, with its continuations. Returns the text after it, and what is wrong with it.
-    fn take_line<'a>(&mut self, text: &'a str) -> (&'a str, Option<&'static str>) {
+    fn take_line<'a>(&mut self, text: &'a str, number: usize) -> (&'a str, Option<&'static str>) {
         let (line, next) = text.split_once('\n').unwrap_or((text, ""));
         if trim(line).is_empty() || trim(line).starts_with(['#', ';']) {
             return (next, None);
@@ -77,12 +79,16 @@ impl EnvFile {
             Some(("export", name)) => (trim(name), true),
             _ => (trim(head), false),
         };
+        if is_exported || !is_name(name) {
+            self.first_line_not_for_systemd.get_or_insert(number);
+        }
         if !is_name(name) {
             return (next, Some("expected NAME=VALUE; the line is ignored"));
         }
 
         let mut rest = text[head.len() + 1..].chars();
         let Some(value) = EnvValue::take(&mut rest) else {
+            self.first_line_not_for_systemd.get_or_insert(number);
             return (next, Some("a quote is never closed; the line is ignored"));
         };
 
@@ -182,27 +188,13 @@ impl EnvValue {
     }
 }
 
-/// Decodes each line by itself, so that one Latin-1 letter in a comment does not garble a path in UTF-8.
-fn decode(bytes: &[u8]) -> Result<ZeroizingText, NotPlainText> {
-    let whole = text::decode(bytes)?;
-    let is_utf16 = bytes.contains(&0);
-    let pieces = match is_utf16 {
-        true => vec![whole],
-        false => bytes
-            .split_inclusive(|byte| *byte == b'\n')
-            .map(text::decode)
-            .collect::<Result<_, _>>()?,
-    };
-
-    let mut text = ZeroizingText::default();
-    for line in pieces
-        .iter()
-        .flat_map(|piece| piece.lines())
-        .flat_map(|line| line.split('\r'))
-    {
-        text.extend([line, "\n"]);
+/// The text with one line feed after each line, whatever ended it before.
+fn with_line_feeds(text: &str) -> ZeroizingText {
+    let mut unified = ZeroizingText::new(String::with_capacity(text.len() + 1));
+    for line in text.lines().flat_map(|line| line.split('\r')) {
+        unified.extend([line, "\n"]);
     }
-    Ok(text)
+    unified
 }
 
 fn is_blank(character: char) -> bool {
@@ -262,15 +254,12 @@ mod tests {
         let marked = format!("\u{feff}{text}");
         let utf16 =
             |encode: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(encode));
-        let ansi = Vec::from_iter(text.chars().map(|letter| letter as u8));
-        let mixed = [b"# gr\xfcn\n", text.as_bytes()].concat();
 
         let expected = (vec!["A=/etc/grün".to_owned(), "B=2".to_owned()], vec![]);
         for saved in [
             utf16(u16::to_le_bytes),
             utf16(u16::to_be_bytes),
-            ansi,
-            mixed,
+            text.into(),
             marked.clone().into(),
         ] {
             assert_eq!(read(&saved), expected);
@@ -309,5 +298,8 @@ mod tests {
 
         std::fs::write(&path, br"{\rtf1 A=1}").unwrap();
         assert!(EnvFile::read(&path).warnings[0].contains("hsm.env"));
+
+        std::fs::write(&path, b"A=1\nB=/etc/gr\xfcn\n").unwrap();
+        assert!(EnvFile::read(&path).warnings[0].contains("hsm.env: line 2 is not valid UTF-8"));
     }
 }

@@ -251,7 +251,7 @@ fn find_dta_blocks(text: &[u8]) -> Result<Vec<PemBlock>, ArmourError> {
         let blocks = texts.iter().flat_map(|text| text::find_blocks(text));
         Vec::from_iter(blocks.filter(|block| block.label.starts_with("DTA ")))
     };
-    let whole = text::decode(text)?;
+    let whole = text::decode_lossy(text)?;
     let EmailParts { plain, html } = EmailParts::parse(&whole);
 
     // An HTML part repeats the text part, and has lost its quoting.
@@ -340,10 +340,10 @@ mod tests {
         let text = ArmourKind::SessionRequest.write(&[9; 200]);
         let quoted: String = text.lines().map(|l| format!("> > {l}  \r\n\r\n")).collect();
         let mail = format!("Dear Bob,\r\nplease answer.\r\n\r\n{quoted}-- \r\nAlice\r\n");
-        assert_eq!(
-            ArmourKind::SessionRequest.read(mail.as_bytes()).unwrap(),
-            [9; 200]
-        );
+        let in_latin_1 = [b"Gr\xfc\xdf Gott!\r\n", mail.as_bytes()].concat();
+        for mail in [mail.into_bytes(), in_latin_1] {
+            assert_eq!(ArmourKind::SessionRequest.read(&mail).unwrap(), [9; 200]);
+        }
     }
 
     #[test]
@@ -362,7 +362,8 @@ mod tests {
         let hello = part("text/plain", "7bit", "Hello");
         let html = text.replace('\n', "<br>\n").replace('=', "&#61;");
         let html = part("text/html", "7bit", &format!("<div>{html}</div>"));
-        let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        let marked = format!("\u{feff}{text}");
+        let utf16 = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
         let attached = in_base64("application/octet-stream", text.as_bytes());
         let soft = text.replace('=', "=3D").replace("-----B", "--=\n---B");
         let forwarded = format!("Content-Type: message/rfc822\n\nFrom: a@example.com\n{attached}");

@@ -42,7 +42,7 @@ impl EmailParts {
                 PartType::Text(text) => self.plain.push(text.to_string().into()),
                 PartType::Html(html) => self.html.push(html_to_text(html).into()),
                 PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
-                    self.plain.extend(text::decode(bytes));
+                    self.plain.extend(text::decode_lossy(bytes));
                 }
                 PartType::Message(forwarded) => self.add(forwarded),
                 PartType::Multipart(_) => {}

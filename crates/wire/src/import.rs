@@ -38,7 +38,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyImportError> {
         return Ok(key);
     }
 
-    let text = text::tidy(&text::decode(bytes).map_err(|_| KeyImportError::Unknown)?);
+    let text = text::tidy(&text::decode_lossy(bytes).map_err(|_| KeyImportError::Unknown)?);
     let text = text.trim();
     if text.contains("OPENSSH PRIVATE KEY") {
         return Err(KeyImportError::PrivateSsh);
@@ -80,7 +80,7 @@ pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     let from_der =
         |der: &[u8]| SigningKey::from_pkcs8_der(der).or_else(|_| SigningKey::from_sec1_der(der));
 
-    let text = text::decode(bytes).unwrap_or_default();
+    let text = text::decode_lossy(bytes).unwrap_or_default();
     let blocks = key_blocks(&text);
     let Some(block) = blocks
         .iter()
@@ -240,6 +240,7 @@ mod tests {
             let key = pair.verifying_key();
             for form in [
                 key.to_pem().into_bytes(),
+                [b"friendlyName: Z\xfcrich\n", key.to_pem().as_bytes()].concat(),
                 key.to_spki_der(),
                 jwk(key).into_bytes(),
                 key.as_bytes().to_vec(),

@@ -261,6 +261,15 @@ pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
     files
 }
 
+/// Whether a file has this ASCII text, in any encoding. UTF-16 adds a zero byte to each of its characters.
+fn has_marker(bytes: &[u8], marker: &str) -> bool {
+    let mut narrow = zeroize::Zeroizing::new(bytes.to_vec());
+    narrow.retain(|byte| *byte != 0);
+    narrow
+        .windows(marker.len())
+        .any(|part| part == marker.as_bytes())
+}
+
 /// The paths in a file of variables, such as a vendor's configuration. A restore needs no copy of a log or a library.
 fn paths_in_env_file(file: &Path) -> Vec<PathBuf> {
     let variables = base::env_file::EnvFile::read(file).variables;
@@ -451,21 +460,26 @@ impl<'a> FileCollector<'a> {
             Err(error) => return Err(unreadable(source, &error)),
         };
 
-        let text = base::text::decode(&bytes).unwrap_or_default();
         let has_a_key = || {
-            text.contains("PRIVATE KEY")
+            has_marker(&bytes, "PRIVATE KEY")
                 || CertificateFileContents::parse(&bytes).is_ok_and(|it| it.has_a_key())
         };
-        if text.contains("AGE-SECRET-KEY-") || self.is_public && has_a_key() {
+        if has_marker(&bytes, "AGE-SECRET-KEY-") || self.is_public && has_a_key() {
             self.leave_out(source);
             return Ok(false);
         }
 
+        // A configuration that cannot be decoded fails the backup, which would otherwise lack the files that it names.
+        let settings = match file_name(source).ends_with(".toml") {
+            true => parse_document(&files::decode(source, &bytes)?).ok(),
+            false => None,
+        };
+
         // The entry comes first, so that a file which names itself is taken once.
         let at = self.files.len();
         self.push(source, destination, &found, BackedUpContent::LeftOut)?;
-        self.files[at].content = match (parse_document(&text), str::from_utf8(&bytes)) {
-            (Ok(mut settings), _) if file_name(source).ends_with(".toml") => {
+        self.files[at].content = match (settings, str::from_utf8(&bytes)) {
+            (Some(mut settings), _) => {
                 self.add_referenced_files(
                     settings.as_table_mut(),
                     &source.with_file_name(""),

@@ -307,7 +307,8 @@ fn grant_write_access(instance: &Instance, destination: &Path) -> Result {
 
 /// What is wrong with the operator's copy program, as the end of a sentence about it.
 pub(crate) fn program_flaw(instance: &Instance) -> Option<&'static str> {
-    let program = files::read_text(&instance.etc(OFFSITE_BACKUP_COMMAND), MAX_FILE_LEN).ok()?;
+    let program = files::read(&instance.etc(OFFSITE_BACKUP_COMMAND), MAX_FILE_LEN).ok()?;
+    let program = base::text::decode_lossy(&program).ok()?;
     find_flaw(&program).filter(|_| find_destination(&program).is_none())
 }
 

@@ -9,9 +9,14 @@ fuzz_target!(|bytes: &[u8]| {
     if let Ok(list) = identities::parse(bytes) {
         assert!(!list.identities.is_empty());
     }
-    let Ok(decoded) = text::decode(bytes) else {
+    let Ok(decoded) = text::decode_lossy(bytes) else {
+        assert!(text::decode(bytes).is_err());
         return;
     };
+    match text::decode(bytes) {
+        Ok(strict) => assert_eq!(strict, decoded),
+        Err(_) => assert!(decoded.contains(char::REPLACEMENT_CHARACTER)),
+    }
     // The buffer must not grow: reallocating would leave a copy of a secret behind.
     assert!(text::tidy(&decoded).len() <= decoded.len() + 1);
     assert!(text::unwrap_json(&decoded).len() <= decoded.len() + 1);

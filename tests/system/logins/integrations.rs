@@ -32,6 +32,12 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
         Vec::from_iter(list.encode_utf16().flat_map(u16::to_le_bytes)),
     )
     .unwrap();
+    fs::write(instance.path("ivan.csv"), b"name\r\n\xc8\xe2\xe0\xed\r\n").unwrap();
+    let in_cyrillic = "user import ivan.csv --dry-run --force";
+    let refusal = instance.run(in_cyrillic).failed(4);
+    assert!(refusal.contains("line 2 is not valid UTF-8"), "{refusal}");
+    let named = instance.json(&format!("{in_cyrillic} --encoding windows-1251"));
+    assert_eq!(named["added"], json!(["Иван"]));
     assert_eq!(
         instance.json("user import users.csv --dry-run --force")["disabled"],
         json!(["leaver"])

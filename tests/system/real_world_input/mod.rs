@@ -26,7 +26,6 @@ fn saved_anew(text: &str) -> FileVariants {
         ("byte-order mark", marked.clone().into()),
         ("UTF-16 LE", wide(&marked, u16::to_le_bytes)),
         ("UTF-16 BE", wide(&marked, u16::to_be_bytes)),
-        ("UTF-16 without a mark", wide(&windows, u16::to_le_bytes)),
         ("blanks at line ends", text.replace('\n', " \t\n").into()),
         ("empty lines around", format!("\n{text}\n\n").into()),
         ("no last line end", text.trim_end().into()),

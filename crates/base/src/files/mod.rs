@@ -109,6 +109,13 @@ impl FileError {
                 _ if *verb == "write" => Some("check the directory and its free space"),
                 _ => None,
             },
+            Self::NotText {
+                what: NotPlainText::Malformed { .. },
+                ..
+            } => Some(
+                "choose UTF-8 in your editor, or convert the file from the encoding that it has, such as with \
+                 `iconv -f WINDOWS-1252 -t UTF-8`",
+            ),
             Self::TooLong { .. } | Self::NotText { .. } => {
                 Some("check that this is the file you meant")
             }
@@ -331,7 +338,7 @@ pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     read_from(&file, path, limit)
 }
 
-/// Like [`read`], for text that a person supplies, in any encoding.
+/// Like [`read`], for text that a person supplies. See [`text::decode`].
 pub fn read_text(path: &Path, limit: u64) -> Result<ZeroizingText, FileError> {
     decode(path, &read(path, limit)?)
 }

@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::str::FromStr;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 use zeroize::Zeroizing;
 
 pub use pem_blocks::{PemBlock, find_blocks, restore_age_armour};
@@ -24,10 +24,20 @@ pub type ZeroizingText = Zeroizing<String>;
 /// The maximum size of a configuration, a key or a list of certificates, in bytes.
 pub const MAX_FILE_LEN: u64 = 4 << 20;
 
-/// A file is not plain text. Holds a description of its format.
+/// Why a file cannot be read as text. No message quotes the file, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is {0}, not plain text; save it as plain text in UTF-8")]
-pub struct NotPlainText(&'static str);
+pub enum NotPlainText {
+    /// Holds a description of the file's format.
+    #[error("it is {0}, not plain text; save it as plain text in UTF-8")]
+    Document(&'static str),
+    #[error(
+        "line {line} has a zero byte, as binary data and UTF-16 without a byte-order mark do; save the file as plain \
+         text in UTF-8"
+    )]
+    ZeroByte { line: usize },
+    #[error("line {line} is not valid {encoding}; save the file as UTF-8")]
+    Malformed { line: usize, encoding: &'static str },
+}
 
 /// Reads a file of at most `limit` bytes.
 pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -60,27 +70,68 @@ pub fn read(path: &Path) -> io::Result<ZeroizingText> {
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// UTF-8 or UTF-16, with or without a byte-order mark; otherwise Windows-1252, which Notepad calls ANSI.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark. Other bytes are refused, because code pages cannot be told apart.
 pub fn decode(bytes: &[u8]) -> Result<ZeroizingText, NotPlainText> {
-    let (encoding, mark) = match bytes {
-        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-            return Err(NotPlainText("an office document or an archive"));
-        }
-        _ if bytes.starts_with(b"%PDF-") => return Err(NotPlainText("a PDF document")),
-        _ if bytes.starts_with(br"{\rtf") => return Err(NotPlainText("rich text (RTF)")),
-        [1..=127, 0, ..] => (UTF_16LE, 0),
-        [0, 1..=127, ..] => (UTF_16BE, 0),
-        _ => Encoding::for_bom(bytes)
-            .unwrap_or_else(|| (str::from_utf8(bytes).map_or(WINDOWS_1252, |_| UTF_8), 0)),
-    };
+    decode_as(bytes, UTF_8)
+}
 
-    let mut decoder = encoding.new_decoder_without_bom_handling();
+/// Like [`decode`], for a file whose encoding somebody has named. A byte-order mark overrides that name.
+pub fn decode_as(bytes: &[u8], encoding: &'static Encoding) -> Result<ZeroizingText, NotPlainText> {
+    refuse_documents(bytes)?;
+
+    let mut decoder = encoding.new_decoder();
     let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
     let mut text = ZeroizingText::new(String::with_capacity(room.unwrap_or_default()));
-    match decoder.decode_to_string_without_replacement(&bytes[mark..], &mut text, true) {
-        (encoding_rs::DecoderResult::InputEmpty, _) if !text.contains('\0') => Ok(text),
-        _ => Err(NotPlainText("binary data")),
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+
+    refuse_zero_bytes(&text)?;
+    if result != DecoderResult::InputEmpty {
+        return Err(NotPlainText::Malformed {
+            line: line_after(&text),
+            encoding: decoder.encoding().name(),
+        });
     }
+    Ok(text)
+}
+
+/// Like [`decode`], but invalid bytes become U+FFFD. It is for a text of which only an ASCII part is used, such as a
+/// block: the email or the comments around that part may be in any code page.
+pub fn decode_lossy(bytes: &[u8]) -> Result<ZeroizingText, NotPlainText> {
+    refuse_documents(bytes)?;
+
+    // `Encoding::decode` would grow its buffer, and leave a copy behind.
+    let mut decoder = UTF_8.new_decoder();
+    let room = decoder.max_utf8_buffer_length(bytes.len());
+    let mut text = ZeroizingText::new(String::with_capacity(room.unwrap_or_default()));
+    let (_, read, _) = decoder.decode_to_string(bytes, &mut text, true);
+    debug_assert_eq!(read, bytes.len());
+
+    refuse_zero_bytes(&text)?;
+    Ok(text)
+}
+
+fn refuse_documents(bytes: &[u8]) -> Result<(), NotPlainText> {
+    let format = match bytes {
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => "an office document or an archive",
+        _ if bytes.starts_with(b"%PDF-") => "a PDF document",
+        _ if bytes.starts_with(br"{\rtf") => "rich text (RTF)",
+        _ => return Ok(()),
+    };
+    Err(NotPlainText::Document(format))
+}
+
+fn refuse_zero_bytes(text: &str) -> Result<(), NotPlainText> {
+    match text.split_once('\0') {
+        Some((before, _)) => Err(NotPlainText::ZeroByte {
+            line: line_after(before),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The number of the line on which the character after `before` stands. A line ends with LF, CR or both.
+fn line_after(before: &str) -> usize {
+    1 + before.matches(['\r', '\n']).count() - before.matches("\r\n").count()
 }
 
 /// Strips trailing blanks and invisible characters, and replaces typographic spaces, dashes and quotes. Removes mail's

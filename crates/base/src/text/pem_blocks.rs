@@ -2,7 +2,7 @@
 
 use zeroize::Zeroizing;
 
-use super::{NotPlainText, ZeroizingText, decode, strip_email_quoting, tidy};
+use super::{NotPlainText, ZeroizingText, decode_lossy, strip_email_quoting, tidy};
 
 /// The most blocks to look for in one text. A bundle of all public root certificates has a sixth as many.
 const MAX_BLOCKS: usize = 1_000;
@@ -48,7 +48,7 @@ pub fn restore_age_armour(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, NotPlainTe
         return Ok(bytes.to_vec().into());
     }
 
-    let armour = find_blocks(&decode(bytes)?)
+    let armour = find_blocks(&decode_lossy(bytes)?)
         .iter()
         .filter(|block| block.label == "AGE ENCRYPTED FILE")
         .min_by_key(|block| block.quote_depth)
@@ -61,14 +61,22 @@ pub fn restore_age_armour(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, NotPlainTe
 }
 
 impl PemBlock {
+    /// A block to be written. `body` is base64.
+    pub fn new(label: &str, body: ZeroizingText) -> Self {
+        Self {
+            label: label.to_owned(),
+            body,
+            quote_depth: 0,
+            is_complete: true,
+            damaged_line: None,
+        }
+    }
+
     /// `piece` follows the word `BEGIN`, which is on `line`.
     fn read(piece: &str, line: usize, quote_depth: usize) -> Option<Self> {
         let (label, rest) = split_label(piece)?;
         let (inside, end) = rest.split_once("-END").unwrap_or((rest, ""));
 
-        // Detect a mail saved as quoted-printable. `=3D` cannot occur otherwise: base64 has no digit after `=`, and our
-        // checksums have no capitals.
-        let is_quoted_printable = inside.contains("=3D");
         let mut body = ZeroizingText::new(String::with_capacity(inside.len()));
         let mut damaged_line = None;
 
@@ -76,17 +84,7 @@ impl PemBlock {
             (line..).zip(inside.trim_matches('-').lines().map(strip_email_quoting))
         {
             let start = body.len();
-            for word in line.split_whitespace() {
-                match is_quoted_printable {
-                    true => body.extend(
-                        word.trim_end_matches('=')
-                            .split_inclusive("=3D")
-                            .map(without_escape),
-                    ),
-                    false => body.push_str(word),
-                }
-            }
-
+            body.extend(line.split_whitespace());
             if body[start..].contains(|c: char| !c.is_ascii_alphanumeric() && !"+/=".contains(c)) {
                 damaged_line.get_or_insert(number);
             }
@@ -121,12 +119,6 @@ impl PemBlock {
         }
         pem
     }
-}
-
-fn without_escape(part: &str) -> &str {
-    part.strip_suffix("3D")
-        .filter(|rest| rest.ends_with('='))
-        .unwrap_or(part)
 }
 
 /// The label up to the next dash, and what follows it.

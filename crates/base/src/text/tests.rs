@@ -3,21 +3,38 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 
+fn wide(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(order).collect()
+}
+
 #[test]
-fn every_encoding_of_notepad_gives_the_same_text() {
-    let wide = |text: &str, order: fn(u16) -> [u8; 2]| {
-        text.encode_utf16().flat_map(order).collect::<Vec<_>>()
-    };
+fn every_unicode_encoding_of_notepad_gives_the_same_text() {
     for bytes in [
+        "Müller".into(),
         "\u{feff}Müller".into(),
-        b"M\xfcller".to_vec(),
         wide("\u{feff}Müller", u16::to_le_bytes),
         wide("\u{feff}Müller", u16::to_be_bytes),
-        wide("Müller", u16::to_le_bytes),
-        wide("Müller", u16::to_be_bytes),
     ] {
         assert_eq!(*decode(&bytes).unwrap(), "Müller");
+        assert_eq!(*decode_lossy(&bytes).unwrap(), "Müller");
     }
+}
+
+#[test]
+fn a_code_page_is_refused_by_its_line_unless_it_is_named() {
+    let ivan = b"a\r\nb\rc\n\xc8\xe2\xe0\xed";
+    assert_eq!(
+        decode(ivan).unwrap_err().to_string(),
+        "line 4 is not valid UTF-8; save the file as UTF-8"
+    );
+
+    let named = |bytes: &[u8]| decode_as(bytes, encoding_rs::WINDOWS_1251).unwrap();
+    assert_eq!(*named(ivan), "a\r\nb\rc\nИван");
+    assert_eq!(*named("\u{feff}Иван".as_bytes()), "Иван");
+    assert_eq!(
+        *decode_lossy(b"Gr\xfc\xdfe").unwrap(),
+        "Gr\u{fffd}\u{fffd}e"
+    );
 }
 
 #[test]
@@ -26,8 +43,9 @@ fn what_is_no_plain_text_is_named() {
         (&b"PK\x03\x04"[..], "office"),
         (b"{\\rtf1", "RTF"),
         (b"%PDF-1", "PDF"),
-        (b"ab\0", "binary"),
-        (b"\xff\xfea", "binary"),
+        (b"a\nb\0", "line 2 has a zero byte"),
+        (b"a\0b\0\xfc\0", "UTF-16 without a byte-order mark"),
+        (b"\xff\xfea", "line 1 is not valid UTF-16LE"),
     ] {
         assert!(decode(bytes).unwrap_err().to_string().contains(name));
     }
@@ -55,7 +73,6 @@ fn a_block_is_found_however_it_travelled() {
     for text in [
         "Hello\n> -----BEGIN A B-----\n> QU\n>\n> I=\n> -----END A B-----\n-- \nBob",
         "––-BEGIN A\u{a0}B––- QUI= —END A\nB—",
-        "-----BEGIN A B-----\nQU=\nI=3D\n-----END A B-----",
     ] {
         assert_eq!(
             *find_blocks(text)[0].to_pem(),

@@ -102,7 +102,7 @@ impl Passphrase {
     /// Reads the passphrase from the first line of a file, without the line ending.
     ///
     /// # Errors
-    /// [`PassphraseError::File`] (unreadable, or readable by everybody), `Empty`, `NotText`.
+    /// [`PassphraseError::File`] (unreadable, readable by everybody, or not text), `Empty`.
     pub fn from_file(path: &Path) -> Result<Self, PassphraseError> {
         Self::existing(first_line(path)?)
     }
@@ -127,7 +127,7 @@ impl SharePin {
 
 fn first_line(path: &Path) -> Result<String, PassphraseError> {
     let bytes = files::read_secret(path, MAX_PASSPHRASE_FILE_LEN)?;
-    let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
+    let decoded = files::decode(path, &bytes)?;
 
     // An older key may have been created from this file with its byte order mark included.
     let mark = if bytes.starts_with("\u{feff}".as_bytes()) {

@@ -41,8 +41,6 @@ pub enum PassphraseError {
     Empty,
     #[error("the two entries differ")]
     EntriesDiffer,
-    #[error("the passphrase is not UTF-8 text")]
-    NotText,
     #[cfg(unix)]
     #[error("cannot use the passphrase file")]
     File(#[from] FileError),
@@ -66,7 +64,6 @@ impl PassphraseError {
                 Some("five or six unrelated words make a good passphrase")
             }
             Self::Empty | Self::EntriesDiffer => Some("enter it again"),
-            Self::NotText => Some("save the file as UTF-8"),
             #[cfg(unix)]
             Self::File(error) => error.remedy(),
         }

@@ -142,7 +142,7 @@ impl CertificateFileContents {
 
     fn read_text(&mut self, bytes: &[u8]) -> Result<(), CertificateFileError> {
         let mixed = || damaged("it mixes encodings, or PEM and DER");
-        let text = text::tidy(&text::decode(bytes).map_err(|_| mixed())?);
+        let text = text::tidy(&text::decode_lossy(bytes).map_err(|_| mixed())?);
 
         // After a file in UTF-16, one in ASCII decodes as letters of other scripts.
         let in_ascii = bytes.windows(6).filter(|part| part == b"-BEGIN").count();

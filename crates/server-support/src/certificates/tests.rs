@@ -120,6 +120,7 @@ fn a_chain_as_people_save_it_is_the_clean_chain() {
     ];
     let others = [
         utf16(&format!("{one}{two}")),
+        [b"friendlyName: Z\xfcrich\n", one.as_bytes(), two.as_bytes()].concat(),
         [&issuing.der[..], &leaf.der].concat(),
     ];
     for chain in texts.map(String::into_bytes).iter().chain(&others) {

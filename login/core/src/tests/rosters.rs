@@ -9,11 +9,20 @@ fn read(bytes: &[u8], id_column: Option<&str>) -> Result<UserRoster, Vec<String>
     roster::read(
         bytes,
         RosterOptions {
+            encoding: None,
             id_column,
             keep_going: false,
             now: NOW,
         },
     )
+}
+
+fn read_as(bytes: &[u8], label: &str) -> Result<UserRoster, Vec<String>> {
+    let options = RosterOptions {
+        encoding: encoding_rs::Encoding::for_label(label.as_bytes()),
+        ..RosterOptions::default()
+    };
+    roster::read(bytes, options)
 }
 
 /// The whole list is refused, even with `--keep-going`.
@@ -300,7 +309,7 @@ fn json_beyond_the_limits_is_refused() {
 #[test]
 fn what_was_assumed_or_left_out_is_said() {
     let roster = read(
-        b"name;emial;Number;enabled\r\n\xa3ukasz;l@example.com;7;yes\r\nleo;;8;no\r\n",
+        b"name;emial;Number;enabled\r\nlukasz;l@example.com;7;yes\r\nleo;;8;no\r\n",
         Some("number"),
     )
     .unwrap();
@@ -308,8 +317,7 @@ fn what_was_assumed_or_left_out_is_said() {
     assert_eq!(roster.people[0].stable_id.as_deref(), Some("7"));
     let notes = roster.notes.join("\n");
     assert!(
-        notes.contains("Windows-1252; if \"£ukasz\" on line 2")
-            && notes.contains("disabled, are treated as not listed: 1"),
+        notes.contains("disabled, are treated as not listed: 1"),
         "{notes}"
     );
     let roster = read(
@@ -451,10 +459,7 @@ fn a_bad_list_is_refused_by_the_editors_line() {
             "name\nbj\u{fffd}rn\n".as_bytes(),
             "a character was corrupted",
         ),
-        (
-            b"name\nbj\xc3\xb6rn\nzo\xe9\n",
-            "line 3: it is not UTF-8, but other lines are",
-        ),
+        (b"name\nbj\xc3\xb6rn\nzo\xe9\n", "line 3 is not valid UTF-8"),
     ] {
         let message = read(text, None).unwrap_err().concat();
         assert!(
@@ -853,10 +858,6 @@ fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
             "name,full_name\njo,Jos?\n".as_bytes(),
             "may have replaced a letter",
         ),
-        (
-            b"name,full_name\njo,J\xf6rg\nsato,?? ??\n",
-            "question marks",
-        ),
         // Saving a damaged list as UTF-8 brings no letter back.
         (
             "\u{feff}name,full_name\njo,J?rg\n".as_bytes(),
@@ -865,12 +866,46 @@ fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
         ("name,full_name\njo,JÃ¶rg\n".as_bytes(), "was corrupted"),
         ("name,groups\njo,å–¶æ¥\u{ad}\n".as_bytes(), "was corrupted"),
         ("name,groups\njo,B\u{fffd}ro\n".as_bytes(), "was corrupted"),
-        (
-            b"name,full_name\nivan,\xc8\xe2\xe0\xed\n",
-            "save it as UTF-8",
-        ),
     ] {
         let message = read(list, None).unwrap_err().concat();
+        assert!(message.contains(mistake), "{message}");
+    }
+}
+
+#[test]
+fn a_list_in_a_code_page_is_read_only_under_its_name() {
+    for (label, name, saved) in [
+        ("windows-1252", "Jörg", &b"J\xf6rg"[..]),
+        ("windows-1250", "Łukasz", b"\xa3ukasz"),
+        ("windows-1251", "Иван", b"\xc8\xe2\xe0\xed"),
+        ("shift_jis", "佐藤", b"\x8d\xb2\x93\xa1"),
+    ] {
+        let list = [b"name\r\nann\r\n", saved, b"\r\n"].concat();
+        assert_eq!(read_as(&list, label).unwrap().people[1].name, name);
+
+        let message = read(&list, None).unwrap_err().concat();
+        assert!(
+            message.starts_with("line 3 is not valid UTF-8; save the file as UTF-8, or")
+                && message.contains("--encoding windows-1252"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn a_list_that_contradicts_its_named_encoding_is_refused() {
+    for (label, name, mistake) in [
+        ("windows-1251", "Иван".as_bytes(), "leave out --encoding"),
+        ("windows-1252", b"\xc8\xe2\xe0\xed", "not in Windows-1252"),
+        (
+            "windows-1252",
+            b"J\xf6rg Jos?",
+            "may have replaced a letter",
+        ),
+        ("shift_jis", b"\x8d", "line 2 is not valid Shift_JIS"),
+    ] {
+        let list = [b"name,full_name\njo,", name, b"\n"].concat();
+        let message = read_as(&list, label).unwrap_err().concat();
         assert!(message.contains(mistake), "{message}");
     }
 }
@@ -932,9 +967,7 @@ fn a_clean_name_is_told_from_its_misread_utf_8() {
         "Νίκος",
         "山田",
     ] {
-        // A first byte that is no UTF-8 has the rest read as Windows-1252.
-        let bytes = [b"\xe9 ".as_slice(), name.as_bytes()].concat();
-        let misread = base::text::decode(&bytes).unwrap().replace("é ", "");
+        let (misread, _, _) = encoding_rs::WINDOWS_1252.decode(name.as_bytes());
         let list = format!("name,full_name\njo,{misread}\n");
         let message = read(list.as_bytes(), None).unwrap_err().concat();
         assert!(message.contains("was corrupted"), "{name}: {message}");

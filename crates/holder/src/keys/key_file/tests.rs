@@ -137,6 +137,33 @@ fn an_older_key_opens_although_its_passphrase_was_not_normalised() {
 }
 
 #[test]
+fn a_key_made_from_a_windows_1252_file_opens_once_that_file_is_saved_as_utf_8() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("passphrase");
+    let read = |saved: &[u8]| {
+        base::files::replace(&file, saved, base::files::FileVisibility::Secret).unwrap();
+        Passphrase::from_file(&file)
+    };
+
+    // Releases up to 0.9.0 read these bytes as this text.
+    let saved = b"gr\xfcne Wiesen \x96 5 \x80\r\n";
+    let text = "grüne Wiesen – 5 €";
+    let made = Passphrase::existing(text.into()).unwrap();
+    let (key, _) = alice().write_with_cheap_kdf(dir.path(), &made).unwrap();
+
+    let refusal = base::error::error_chain(&read(saved).unwrap_err());
+    assert!(
+        refusal.ends_with("passphrase: line 1 is not valid UTF-8; save the file as UTF-8"),
+        "{refusal}"
+    );
+    for mark in ["", "\u{feff}"] {
+        let passphrase = read(format!("{mark}{text}\r\n").as_bytes()).unwrap();
+        let opened = HolderSecrets::open(&key, &passphrase).unwrap();
+        assert_eq!(opened.name().as_str(), "alice");
+    }
+}
+
+#[test]
 fn a_tagged_recipient_goes_with_any_plugin_and_is_encrypted_to_without_one() {
     use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
     use bech32::{Bech32, ByteIterExt, Fe32IterExt, Hrp};

@@ -1,8 +1,7 @@
 //! Finds names that were damaged on their way from the directory, by a conversion to an encoding that lacks their
 //! letters or from the wrong one. Stored, they would garble names, merge groups and drop memberships.
 
-use std::collections::HashMap;
-use std::sync::LazyLock;
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 /// No word of a language that Windows-1252 is for has as many letters beyond ASCII in a row.
 const FOREIGN_RUN_LEN: usize = 4;
@@ -13,13 +12,8 @@ const LOST_LETTERS: &str = "the export has replaced letters with question marks,
     export the list again as UTF-8, such as with `Export-Csv -Encoding UTF8`";
 const MAYBE_A_LOST_LETTER: &str = "the export may have replaced a letter with that question mark; export the list again as \
     UTF-8 with a byte-order mark, such as with `Export-Csv -Encoding UTF8`, or remove the question mark from the name";
-const OTHER_CODE_PAGE: &str = "the file is neither UTF-8 nor Windows-1252; save it as UTF-8";
-
-/// The byte of each character of Windows-1252 beyond ASCII.
-static WINDOWS_1252_BYTES: LazyLock<HashMap<char, u8>> = LazyLock::new(|| {
-    let entry = |byte| Some((base::text::decode(&[byte]).ok()?.chars().next()?, byte));
-    (0x80..=0xff).filter_map(entry).collect()
-});
+const OTHER_CODE_PAGE: &str =
+    "the file is not in Windows-1252; save it as UTF-8, or pass its real encoding to --encoding";
 
 /// What a list's file shows of the encoding in which it was written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,8 +22,8 @@ pub(super) enum ListEncoding {
     Unicode,
     /// It has no letter beyond ASCII, perhaps because it cannot hold any.
     Ascii,
-    /// It was read as Windows-1252.
-    CodePage,
+    /// The operator has named it.
+    CodePage(&'static Encoding),
 }
 
 /// What is wrong with a cell, and its remedy.
@@ -41,17 +35,15 @@ pub(super) struct CellDamage {
 
 impl ListEncoding {
     /// `has_other_letters` is whether some cell goes beyond ASCII, which JSON and LDIF can do in an ASCII file.
-    pub(super) fn of(bytes: &[u8], has_other_letters: bool) -> Self {
-        let is_utf_16 = bytes.iter().take(4).any(|byte| *byte == 0)
-            || bytes.starts_with(b"\xff\xfe")
-            || bytes.starts_with(b"\xfe\xff");
-
-        if !is_utf_16 && str::from_utf8(bytes).is_err() {
-            Self::CodePage
-        } else if is_utf_16 || has_other_letters || !bytes.is_ascii() {
+    pub(super) fn of(bytes: &[u8], encoding: &'static Encoding, has_other_letters: bool) -> Self {
+        if encoding == UTF_16LE || encoding == UTF_16BE {
+            Self::Unicode
+        } else if bytes.is_ascii() && !has_other_letters {
+            Self::Ascii
+        } else if bytes.is_ascii() || encoding == UTF_8 {
             Self::Unicode
         } else {
-            Self::Ascii
+            Self::CodePage(encoding)
         }
     }
 
@@ -59,7 +51,7 @@ impl ListEncoding {
         let is_lossy = self != Self::Unicode;
         let (advice, spoils_the_list) = if has_question_mark_within_a_word(cell) {
             (LOST_LETTERS, is_lossy)
-        } else if self == Self::CodePage && has_foreign_run(cell) {
+        } else if self == Self::CodePage(WINDOWS_1252) && has_foreign_run(cell) {
             (OTHER_CODE_PAGE, true)
         } else if is_lossy && cell.contains('?') {
             // `Jos?` and `Who?` look the same, unless the file could have held the letter.
@@ -93,13 +85,10 @@ fn is_misread_utf_8(text: &str) -> bool {
         return false;
     }
 
-    let byte_of = |c: char| match c.is_ascii() {
-        true => u8::try_from(c).ok(),
-        false => WINDOWS_1252_BYTES.get(&c).copied(),
-    };
-    let Some(bytes) = text.chars().map(byte_of).collect::<Option<Vec<u8>>>() else {
+    let (bytes, _, has_other_letters) = WINDOWS_1252.encode(text);
+    if has_other_letters {
         return false;
-    };
+    }
     let decoded = match str::from_utf8(&bytes) {
         Ok(decoded) => decoded.into(),
         // The last byte may have read as a blank or a soft hyphen, which was trimmed.

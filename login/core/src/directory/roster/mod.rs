@@ -18,7 +18,9 @@ mod scim;
 
 use std::collections::{HashMap, HashSet};
 
+use base::text::{self, NotPlainText, ZeroizingText};
 use csv::StringRecord;
+use encoding_rs::{Encoding, UTF_8};
 use serde::Serialize;
 
 use self::columns::RosterColumns;
@@ -40,6 +42,8 @@ const MAX_MISTAKES: usize = 20;
 
 #[derive(Clone, Copy, Default)]
 pub struct RosterOptions<'a> {
+    /// The encoding of a file without a byte-order mark, if it is not UTF-8.
+    pub encoding: Option<&'static Encoding>,
     /// The title of a column of stable ids, if it is none that directories use.
     pub id_column: Option<&'a str>,
     /// Whether an entry with a mistake is skipped. A list that is cut off or misread is refused all the same.
@@ -116,8 +120,9 @@ impl MembershipCounter {
 /// # Errors
 /// The problems, by line.
 pub fn read(bytes: &[u8], options: RosterOptions<'_>) -> Result<UserRoster, Vec<String>> {
-    let text = base::text::decode(bytes).map_err(|error| vec![error.to_string()])?;
-    let guessed = guessed_encoding(bytes, &text).map_err(|mistake| vec![mistake])?;
+    let named = options.encoding.unwrap_or(UTF_8);
+    let encoding = Encoding::for_bom(bytes).map_or(named, |(marked, _)| marked);
+    let text = decode(bytes, encoding).map_err(|mistake| vec![mistake])?;
     let table = match json::is_json(&text) {
         true => json::parse_table(&text),
         false if ldif::is_ldif(&text) => ldif::parse_table(&text),
@@ -126,35 +131,27 @@ pub fn read(bytes: &[u8], options: RosterOptions<'_>) -> Result<UserRoster, Vec<
 
     let table = table.map_err(|mistake| vec![mistake])?;
     let has_other_letters = (table.rows.iter()).any(|(_, cells)| !cells.as_slice().is_ascii());
-    let encoding = ListEncoding::of(bytes, has_other_letters);
-
-    let mut roster = build_roster(&table, encoding, options)?;
-    roster.notes.extend(guessed);
-    Ok(roster)
+    let encoding = ListEncoding::of(bytes, encoding, has_other_letters);
+    build_roster(&table, encoding, options)
 }
 
-/// A note, if the file could only be read as Windows-1252. Other code pages look the same.
-fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> {
-    let is_guessed = ListEncoding::of(bytes, false) == ListEncoding::CodePage;
-    let Some(error) = str::from_utf8(bytes).err().filter(|_| is_guessed) else {
-        return Ok(None);
-    };
-
-    let line = 1 + csv_rows::count_line_breaks(&bytes[..error.valid_up_to()]);
-    let has_utf_8 = |line: &[u8]| !line.is_ascii() && str::from_utf8(line).is_ok();
-    if bytes.split(|byte| b"\r\n".contains(byte)).any(has_utf_8) {
+fn decode(bytes: &[u8], encoding: &'static Encoding) -> Result<ZeroizingText, String> {
+    // A single-byte code page accepts any bytes, so an export that has since changed to UTF-8 would be stored garbled.
+    let is_code_page = encoding != UTF_8 && encoding.is_ascii_compatible();
+    if is_code_page && !bytes.is_ascii() && str::from_utf8(bytes).is_ok() {
         return Err(format!(
-            "line {line}: it is not UTF-8, but other lines are; save the whole file as UTF-8"
+            "the file is valid UTF-8, and so is hardly {}; leave out --encoding",
+            encoding.name()
         ));
     }
 
-    let sample = text
-        .split(|c: char| c.is_ascii() && !c.is_alphanumeric())
-        .find(|word| !word.is_ascii());
-    Ok(Some(format!(
-        "the file is not UTF-8, and was read as Windows-1252; if {:?} on line {line} is misspelt, save it as UTF-8",
-        crate::name_normalisation::shorten(sample.unwrap_or_default())
-    )))
+    text::decode_as(bytes, encoding).map_err(|error| match error {
+        NotPlainText::Document(_) => error.to_string(),
+        NotPlainText::ZeroByte { .. } => format!("{error}, or pass `--encoding utf-16le`"),
+        NotPlainText::Malformed { .. } => format!(
+            "{error}, or name its encoding, such as with `--encoding windows-1252` for Western European languages"
+        ),
+    })
 }
 
 fn build_roster(

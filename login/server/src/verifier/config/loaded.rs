@@ -420,7 +420,9 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
         [0x89, b'P', b'N', b'G', ..] => "image/png",
         [0xff, 0xd8, 0xff, ..] => "image/jpeg",
         _ if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") => "image/webp",
-        _ if base::text::decode(&bytes).is_ok_and(|text| text.contains("<svg")) => "image/svg+xml",
+        _ if base::text::decode_lossy(&bytes).is_ok_and(|text| text.contains("<svg")) => {
+            "image/svg+xml"
+        }
         _ => {
             return Err(failed(format!(
                 "`logo`: {} is not a PNG, JPEG, WebP or SVG",
