@@ -7,12 +7,14 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use base::env_file::EnvFile;
 use base::error::failed;
 use base::sync::lock;
 use base::text::{self, ZeroizingText};
 use base::{Result, files};
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::config::Endpoint;
 
@@ -81,34 +83,26 @@ impl OutboundProxy {
 
     /// Parses the text of [`SETTINGS_FILE`]. No error quotes the text, which may hold a password by mistake.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text::tidy(text);
-        let mut variables = Vec::new();
-        for (line, number) in text.lines().map(str::trim).zip(1..) {
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                continue;
-            }
+        let file =
+            EnvFile::parse(text::tidy(text).as_bytes()).map_err(|error| error.to_string())?;
+        if let Some(number) = file.first_line_not_for_systemd {
+            return Err(format!(
+                "line {number} must begin with https_proxy= or no_proxy=, and close its quotes"
+            ));
+        }
 
-            let (name, value) = line.split_once('=').unwrap_or_default();
-            let name = name.trim();
+        for (name, value) in &file.variables {
             if !["https_proxy", "http_proxy", "no_proxy"].contains(&&*name.to_lowercase()) {
-                return Err(format!(
-                    "line {number} must begin with https_proxy= or no_proxy="
-                ));
+                return Err("each line must begin with https_proxy= or no_proxy=".to_owned());
             }
             if value.contains('@') {
                 return Err(format!(
-                    "everybody can read this file, so move USER:PASSWORD from line {number} to {PASSWORD_FILE}"
+                    "everybody can read this file, so move USER:PASSWORD from {name} to {PASSWORD_FILE}"
                 ));
             }
-
-            variables.push((name, value.trim().trim_matches(['"', '\''])));
         }
 
-        let last = |wanted: &str| {
-            let (_, value) = variables.iter().rfind(|(name, _)| *name == wanted)?;
-            Some((*value).to_owned())
-        };
-        Self::from_variables(last)
+        Self::from_variables(|name| Some(file.variables.get(name)?.to_string()))
             .filter(|proxy| proxy.intercept().is_some())
             .ok_or_else(|| "expected a line https_proxy=http://HOST:PORT".to_owned())
     }
@@ -190,7 +184,7 @@ pub fn read_password(directory: &Path) -> Result<Option<ZeroizingText>> {
         .remedy_is("correct that file, or remove it if the proxy needs no password")
     };
 
-    let text = text::decode(&files::read_secret(&file, MAX_FILE_LEN)?).map_err(|_| malformed())?;
+    let text = files::decode(&file, &files::read_secret(&file, MAX_FILE_LEN)?)?;
     match text.trim() {
         "" => Ok(None),
         line if !line.contains(':') || line.contains(char::is_control) => Err(malformed()),
@@ -200,14 +194,10 @@ pub fn read_password(directory: &Path) -> Result<Option<ZeroizingText>> {
 
 /// Percent-encodes a password. Otherwise `Matcher` would cut it at its first `@` or `/`, and refuse `DOMAIN\user`.
 fn percent_encode(password: &str) -> ZeroizingText {
+    // The password may have escapes already, and its first colon ends the user's name.
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'%').remove(b':');
+
     let mut text = ZeroizingText::new(String::with_capacity(3 * password.len()));
-    for byte in password.bytes() {
-        if byte.is_ascii_alphanumeric() || b"%:".contains(&byte) {
-            text.push(byte.into());
-        } else {
-            text.push('%');
-            text.push_str(&hex::encode([byte]));
-        }
-    }
+    text.extend(utf8_percent_encode(password, ESCAPED));
     text
 }

@@ -8,6 +8,7 @@
 use std::fmt;
 
 use base::signature::{is_p256_point, verifies_ed25519, verifies_p256};
+use base::text::{PemBlock, find_blocks};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use sha2::{Digest as _, Sha256};
@@ -394,37 +395,19 @@ fn vkey_hash(name: &str, raw: &[u8; 32]) -> String {
 }
 
 fn encode_pem(der: &[u8], label: &str) -> Zeroizing<String> {
-    let body = Zeroizing::new(STANDARD.encode(der));
-
-    // Reserve the full size now: a growing string would leave copies of the key in memory.
-    let mut pem = Zeroizing::new(String::with_capacity(body.len() * 2 + 128));
-    pem.push_str("-----BEGIN ");
-    pem.push_str(label);
-    pem.push_str("-----\n");
-
-    for start in (0..body.len()).step_by(64) {
-        pem.push_str(&body[start..body.len().min(start + 64)]);
-        pem.push('\n');
-    }
-
-    pem.push_str("-----END ");
-    pem.push_str(label);
-    pem.push_str("-----\n");
-    pem
+    PemBlock::new(label, STANDARD.encode(der).into()).to_pem()
 }
 
-/// Decodes exactly one PEM block with this label to DER. Allows white space around the block.
+/// Decodes the only PEM block of a text, which must have this label.
 fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyError> {
-    let body = pem
-        .trim()
-        .strip_prefix(&format!("-----BEGIN {label}-----"))
-        .and_then(|rest| rest.strip_suffix(&format!("-----END {label}-----")))
-        .ok_or(KeyError::Pem { label })?;
+    let blocks = find_blocks(pem);
+    let block = match blocks.as_slice() {
+        [block] if block.label == label && block.is_complete => block,
+        _ => return Err(KeyError::Pem { label }),
+    };
 
-    let mut compact = Zeroizing::new(String::with_capacity(body.len()));
-    compact.extend(body.chars().filter(|c| !c.is_ascii_whitespace()));
     let der = STANDARD
-        .decode(compact.as_bytes())
+        .decode(block.body.as_bytes())
         .map_err(|_| KeyError::Pem { label })?;
     Ok(Zeroizing::new(der))
 }

@@ -74,7 +74,7 @@ fn a_login_keeps_the_proxy_of_its_set_up_also_after_a_restore_and_shows_nobody_t
     for (damage, printed) in [
         (
             "echo https_proxy=$https_proxy >outbound.env",
-            "move USER:PASSWORD from line 1",
+            "move USER:PASSWORD from https_proxy",
         ),
         (
             "echo export no_proxy=a >>outbound.env",
