@@ -2,7 +2,6 @@
 //!
 //! Messages give line numbers and causes. They never quote a cell, which may hold a user's name.
 
-use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use base::text;
@@ -17,8 +16,8 @@ pub(super) const REMEDY: &str = "put one identity on each line, as 64 hexadecima
 /// How many bad lines are listed. The rest are only counted.
 const MAX_REPORTED_LINES: usize = 10;
 
-/// How many rows are read to detect the delimiter.
-const SAMPLED_ROWS: usize = 200;
+/// What may separate cells. A cell may contain the later ones, as `staff;vpn` does.
+const DELIMITERS: [char; 4] = ['\t', ';', '|', ','];
 
 #[derive(Debug, Default)]
 pub struct IdentityList {
@@ -72,76 +71,27 @@ pub fn parse(bytes: &[u8]) -> Result<IdentityList, String> {
     }
 }
 
-/// Detects the character that separates the cells. Cells may contain the other candidates, as `staff;vpn` does. So each
-/// candidate in the first row is tried, and the one that reads the table best wins. The likeliest is listed first.
+/// The delimiter that sets the heading `identity` apart. Without that heading, it matters only for quoted cells.
 fn find_delimiter(text: &str) -> u8 {
-    let first = text.lines().find(|line| looks_like_data(line));
-    let trials = b"\t;|,"
-        .iter()
-        .filter(|candidate| {
-            **candidate == b',' || first.is_some_and(|row| row.as_bytes().contains(candidate))
-        })
-        .enumerate()
-        .map(|(rank, candidate)| DelimiterTrial::run(text, *candidate, rank == 0));
-    let best = trials.min_by_key(|trial| Reverse(trial.score()));
-    best.map_or(b',', |trial| trial.delimiter)
-}
-
-/// What the first rows give with one delimiter.
-#[derive(Default)]
-struct DelimiterTrial {
-    delimiter: u8,
-    has_heading: bool,
-    found: usize,
-    wrong: usize,
-    /// Wrong rows with a cell of digits alone. They make the message name the damaged identity, not its neighbour.
-    damaged: usize,
-}
-
-impl DelimiterTrial {
-    fn run(text: &str, delimiter: u8, is_likeliest: bool) -> Self {
-        let mut trial = Self {
-            delimiter,
-            ..Self::default()
-        };
-        let Ok((column, first_line)) = find_column(text, delimiter) else {
-            return trial;
-        };
-
-        let is_digits =
-            |cell: &str| cell.len() >= 16 && cell.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let data = rows(text, delimiter).skip_while(|row| row.line < first_line);
-        for row in data.take(SAMPLED_ROWS) {
-            match row.identity(column) {
-                // An unlikely delimiter may cut a cell that lists other hashes, and so pick one of those.
-                Ok(_)
-                    if !is_likeliest
-                        && matches!(column, IdentityColumn::Any)
-                        && row.count_hashes() > 1 =>
-                {
-                    trial.wrong += 1;
-                }
-                Ok(_) => trial.found += 1,
-                Err(_) => {
-                    trial.wrong += 1;
-                    trial.damaged += usize::from(row.cells().any(is_digits));
-                }
-            }
+    for line in text.lines() {
+        let is_data = looks_like_data(line);
+        let delimiter = DELIMITERS.into_iter().find(|one| {
+            line.contains(*one) && (is_data || line.split(*one).map(trim_cell).any(is_the_heading))
+        });
+        if is_data || delimiter.is_some() {
+            return delimiter.unwrap_or(',') as u8;
         }
-
-        trial.has_heading =
-            matches!(column, IdentityColumn::Named(_)) && trial.found + trial.damaged > 0;
-        trial
     }
+    b','
+}
 
-    fn score(&self) -> impl Ord + use<> {
-        (
-            self.has_heading,
-            self.found,
-            Reverse(self.wrong),
-            self.damaged,
-        )
-    }
+fn is_the_heading(cell: &str) -> bool {
+    cell.eq_ignore_ascii_case("identity")
+}
+
+/// Strips the spreadsheet markers for text: `="..."` or a leading apostrophe.
+fn trim_cell(cell: &str) -> &str {
+    cell.trim_matches([' ', '\t', '=', '"', '\'', ',', ';'])
 }
 
 /// Which cell of a row holds the identity.
@@ -149,7 +99,7 @@ impl DelimiterTrial {
 enum IdentityColumn {
     /// Under the heading `identity`.
     Named(usize),
-    /// The only cell that contains an identity.
+    /// The row's only identity, wherever it is.
     Any,
 }
 
@@ -157,13 +107,10 @@ enum IdentityColumn {
 fn find_column(text: &str, delimiter: u8) -> Result<(IdentityColumn, usize), String> {
     let mut column = IdentityColumn::Any;
     for row in rows(text, delimiter) {
-        if matches!(column, IdentityColumn::Named(_)) || row.cells().any(looks_like_data) {
+        if matches!(column, IdentityColumn::Named(_)) || row.values().any(looks_like_data) {
             return Ok((column, row.line));
         }
-        if let Some(at) = row
-            .cells()
-            .position(|cell| cell.eq_ignore_ascii_case("identity"))
-        {
+        if let Some(at) = row.cells().position(is_the_heading) {
             column = IdentityColumn::Named(at);
         }
     }
@@ -212,20 +159,14 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = CsvRow> {
 }
 
 impl CsvRow {
-    /// Strips the spreadsheet markers for text: `="..."` or a leading apostrophe.
     fn cells(&self) -> impl Iterator<Item = &str> {
-        self.record
-            .iter()
-            .map(|cell| cell.trim_matches([' ', '\t', '=', '"', '\'', ',', ';']))
+        self.record.iter().map(trim_cell)
     }
 
-    /// How many hashes the row holds in any of its cells, whole or damaged.
-    fn count_hashes(&self) -> usize {
-        let runs = self
-            .record
-            .iter()
-            .flat_map(|cell| cell.split(|c: char| !c.is_ascii_hexdigit()));
-        runs.filter(|run| run.len() >= 48).count()
+    /// The cells, split at every possible delimiter.
+    fn values(&self) -> impl Iterator<Item = &str> {
+        let parts = self.record.iter().flat_map(|cell| cell.split(DELIMITERS));
+        parts.map(trim_cell)
     }
 
     /// Empty, a comment, or the rule under a heading.
@@ -249,7 +190,7 @@ impl CsvRow {
             IdentityColumn::Named(at) => self.cells().nth(at),
             IdentityColumn::Any => {
                 let mut good = self
-                    .cells()
+                    .values()
                     .filter(|cell| cell.parse::<IdentityHex>().is_ok());
                 match (good.next(), good.next()) {
                     (_, Some(_)) => {
@@ -258,7 +199,7 @@ impl CsvRow {
                         );
                     }
                     (found, None) => found.or_else(|| {
-                        self.cells()
+                        self.values()
                             .max_by_key(|cell| (is_rounded(cell), cell.len()))
                     }),
                 }
