@@ -23,9 +23,9 @@ pub struct VerifierDetails {
     pub since: Seconds,
     /// Why the verifier is not serving.
     pub reason: Option<String>,
-    /// Whether it notes its requests to the D-TAs.
+    /// Always true. Without it, a verifier of 0.9.0 cannot tell whether an unknown request to a D-TA was this one's.
     pub keeps_notes: bool,
-    /// Whether the verifier checks a packed value against the device's identity or an approval, and not only by its MAC.
+    /// Always true. Without it, a verifier of 0.9.0 accepts login ids and approvals by their MAC alone.
     pub checks_packed: bool,
     /// Whether the verifier gives each of its restrictions a generation, by which the others' anchors learn of it.
     pub numbers_restrictions: bool,

@@ -37,15 +37,6 @@ impl LoginContext<'_> {
         Ok(members)
     }
 
-    /// Whether a verifier up to 0.6.0 runs, whose packed values lack what this release checks. Refusing those values would
-    /// break logins during an upgrade, and stop no forger, who could go to that verifier.
-    pub(crate) fn another_verifier_trusts_macs(&self) -> Result<bool> {
-        Ok(self
-            .cluster_members()?
-            .iter()
-            .any(|one| !one.details.checks_packed))
-    }
-
     /// The verifiers, including those that have stopped lately. One that only restarts must not leave the instance to a
     /// misconfigured one.
     pub fn recent_cluster_members(&self) -> Result<Vec<ClusterMember>> {

@@ -70,9 +70,8 @@ pub(super) struct ApprovalRecord {
     user: UserId,
     device: DeviceId,
     began: Seconds,
-    /// The session that its approval has. A verifier of `1edc691` stores no approval, and names none.
-    #[serde(default)]
-    sid: Option<SessionId>,
+    /// The session that its approval has.
+    sid: SessionId,
 }
 
 impl AuthorizationRequest {
@@ -336,18 +335,14 @@ impl LoginContext<'_> {
             user: admitted.user().id,
             device: admitted.device(),
             began: self.now,
-            sid: Some(admitted.issue_approval()?),
+            sid: admitted.issue_approval()?,
         })
     }
 
     /// Whether the database has the approval that `record` describes. An approval ends with its use, and with each of
     /// its owners.
     pub(super) fn is_approved(&self, record: &ApprovalRecord, app: &RegisteredApp) -> Result<bool> {
-        let Some(sid) = record.sid else {
-            return self.another_verifier_trusts_macs();
-        };
-
-        let approval = self.find_approval(sid, record.device, Some(app))?;
+        let approval = self.find_approval(record.sid, record.device, Some(app))?;
         Ok(approval.is_some_and(|found| found.began == record.began))
     }
 
@@ -390,7 +385,7 @@ impl LoginContext<'_> {
         }
 
         // Ending the approval's session uses the approval up, so one PIN gives one code.
-        let sid = record.sid.unwrap_or_else(SessionId::new_standalone);
+        let sid = record.sid;
         self.store
             .end_sessions(SessionSelector::One(record.user, sid))?;
         let code = admitted.issue_code(authorization, sid, record.began)?;

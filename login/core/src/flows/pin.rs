@@ -30,8 +30,8 @@ pub(super) struct LoginInProgress {
     pub(super) master: MasterId,
     #[serde(with = "hex::serde")]
     pub(super) public_key: Vec<u8>,
-    /// With `public_key`, it hashes to `identity`. A verifier of 0.6.0 leaves it out.
-    mpin_id: Option<Hex<32>>,
+    /// With `public_key`, it hashes to `identity`.
+    mpin_id: Hex<32>,
     pub(super) purpose: PinPurpose,
     day: Option<u32>,
     u: Hex<48>,
@@ -98,7 +98,7 @@ impl LoginContext<'_> {
             user: user.id,
             master: device.master,
             public_key: begin.device.public_key,
-            mpin_id: Some(begin.device.mpin_id),
+            mpin_id: begin.device.mpin_id,
             purpose: begin.purpose,
             day: begin.day,
             u: begin.u,
@@ -204,20 +204,14 @@ impl LoginContext<'_> {
             .unpack(MacLabel::Login, login_id, self.now)
             .ok_or(LoginRefusal::Expired)?;
 
-        let name = pending.mpin_id.map(|mpin_id| DeviceName {
-            mpin_id,
+        let name = DeviceName {
+            mpin_id: pending.mpin_id,
             public_key: pending.public_key.clone(),
-        });
-        match name {
-            Some(name) if name.id() == pending.identity && name.user() == pending.user => {
-                Ok(pending)
-            }
-            Some(_) => Err(LoginRefusal::BadSignature.into()),
-            // A verifier of 0.6.0 omits `mpin_id`. Once none is running, a forger must not skip the check by omitting
-            // it.
-            None if self.another_verifier_trusts_macs()? => Ok(pending),
-            None => Err(LoginRefusal::Expired.into()),
+        };
+        if name.id() != pending.identity || name.user() != pending.user {
+            return Err(LoginRefusal::BadSignature.into());
         }
+        Ok(pending)
     }
 
     /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.

@@ -82,24 +82,11 @@ fn a_forged_login_id_needs_the_devices_own_key_and_costs_its_owner_no_attempt() 
         |key: &EcdsaKeyPair, mpin_id| fixture.finish(&answer_by(&fixture, &phone, key, mpin_id));
 
     assert_refusal(finish(&new_key(), mpin_id), LoginRefusal::BadSignature);
+    // The rows of the verifiers have no MAC, so none of them may switch the check off.
+    let old = VerifierDetails::default();
+    (fixture.login().record_heartbeat("two", "0.6.0", &old)).unwrap();
     assert_refusal(finish(&new_key(), None), LoginRefusal::Expired);
     assert_eq!(finish(&phone.key, mpin_id).unwrap().accepted.wrong, 0);
-}
-
-#[test]
-fn a_login_id_of_an_earlier_release_works_only_while_such_a_verifier_runs() {
-    let fixture = LoginFixture::new();
-    let phone = fixture.enrol(&fixture.invite("ann"));
-    let finish = || fixture.finish(&answer_by(&fixture, &phone, &phone.key, None));
-
-    fixture
-        .login()
-        .record_heartbeat("two", "0.6.0", &VerifierDetails::default())
-        .unwrap();
-    finish().unwrap();
-
-    fixture.login().deregister_verifier("two").unwrap();
-    assert_refusal(finish(), LoginRefusal::Expired);
 }
 
 #[test]
@@ -155,16 +142,17 @@ fn a_forged_approval_gets_no_code() {
             &at_shop,
             json!({ "user": ann.name.user(), "device": ann.name.id() }),
         ),
-        (
-            &at_shop,
-            json!({ "user": ann.name.user(), "device": ann.name.id(), "sid": null }),
-        ),
         (&at_shop, json!({ "user": ann.name.user() })),
         (&at_shop, json!({ "began": fixture.now.get() + DAY })),
         (&at_bank, json!({})),
     ] {
         assert_refusal(onward(&genuine, request, changes), LoginRefusal::SignedOut);
     }
+    let without_approval = json!({ "user": ann.name.user(), "device": ann.name.id(), "sid": null });
+    assert_refusal(
+        onward(&genuine, &at_shop, without_approval),
+        LoginRefusal::Expired,
+    );
     assert!(onward(&genuine, &at_shop, json!({})).is_ok());
 
     let late = approve();
