@@ -15,7 +15,7 @@ use login::roster::UserRoster;
 use login::users::UserUpdate;
 use login::{DeviceState, HOUR, Seconds, find_devices, find_lost_devices, roster};
 use login_server::verifier::operator::{
-    InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UNKNOWN_REQUEST, UserView,
+    InvitationDelivery, InvitationOutcome, LoginOperatorRequest, UserView,
 };
 
 use crate::commands::login::events::EventsArgs;
@@ -341,8 +341,7 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             let recorded = verifier_args
                 .config()
                 .and_then(|config| call_verifier::<()>(&config, &ended));
-            // A verifier of an earlier release keeps no such record, which matters only to whoever relies on it.
-            done.and(recorded.or_else(|error| args.next_within.map_or(Ok(()), |_| Err(error))))
+            done.and(recorded)
         }
         UserSubcommand::List => verifier_args
             .call_and_print(&LoginOperatorRequest::List, |all: &Vec<_>| {
@@ -405,7 +404,7 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
 
 fn sessions(verifier_args: &VerifierArgs, request: &LoginOperatorRequest) -> Result {
     let owner: UserView = call_verifier(&verifier_args.config()?, request)?;
-    let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_REQUEST))?;
+    let sessions = owner.sessions.unwrap_or_default();
     output::print(&sessions, |all| report::print_sessions(all))
 }
 
@@ -487,7 +486,7 @@ fn set(
     };
     let warnings = verifier_args.group_warnings(groups);
 
-    // A verifier of an earlier release knows only the first of these two requests.
+    // `Regroup` checks the user's stored groups again, which must not block a change of something else.
     let request = match join.is_empty() && leave.is_empty() && seen.is_none() {
         true => LoginOperatorRequest::Change(person),
         false => LoginOperatorRequest::Regroup {

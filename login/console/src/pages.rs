@@ -337,11 +337,7 @@ impl PageContext<'_> {
             |path, fields: Markup| self.form(path, html! { (hidden_user_fields(user)) (fields) });
 
         if user.is_disabled() {
-            // A verifier of 0.5.0 does not say who has disabled the user.
-            let is_the_desks = user_view
-                .disabled_by_help_desk
-                .unwrap_or(!user.is_unlisted());
-            if !self.is_admin && !is_the_desks {
+            if !self.is_admin && user_view.disabled_by_help_desk != Some(true) {
                 return html! { p { "Only an administrator or an operator can enable this user." } };
             }
             return form("/enable", html! { button.main { "Enable" } });

@@ -66,8 +66,7 @@ impl ConsoleRequest<'_> {
                     let search = HelpDeskRequest::Search {
                         text: field("q").to_owned(),
                         most: USERS_PER_PAGE + 1,
-                        // A verifier of 0.5.0 refuses a filter, and can still show the first page.
-                        filter: (filter != UserFilter::default()).then_some(filter),
+                        filter: Some(filter),
                     };
                     let found: Vec<UserView> = self.send(search).await?;
                     context.users(field("q"), filter, &found)

@@ -127,7 +127,7 @@ impl MemberVisit {
                 is_admin: member.administers,
                 apps: &member.apps,
                 groups_imported_at: member.groups_imported_at,
-                sends_email: member.sends_email.unwrap_or(true),
+                sends_email: member.sends_email,
                 csrf_token: &self.session.csrf_token,
                 logout: &self.logout,
             },

@@ -107,8 +107,6 @@ pub enum AppChange<'a> {
     Disputed,
     /// All running verifiers have this machine's tables. `takes` what has changed in them while it was stopped.
     Agreed { takes: bool, is_alone: bool },
-    /// Applies the tables that this verifier has last read, without review. The `dta app apply` of 0.4.0 requests this.
-    Apply,
     /// `seen` is from the [`AppComparison`] that the operator has agreed to.
     ApplyAsSeen {
         tables: &'a [RegisteredApp],
@@ -300,14 +298,11 @@ impl KnownApps {
                     values.retain(|id, _| behind.contains(id));
                 }
             }
-            AppChange::Apply => {
-                self.registry.apps.clone_from(&self.read);
-                self.taken = Some(self.read.clone());
-            }
             AppChange::ApplyAsSeen { tables, seen } => {
                 self.compare(tables).ensure_unchanged(seen)?;
                 self.read = tables_of(tables);
-                self.apply_change(AppChange::Apply)?;
+                self.registry.apps.clone_from(&self.read);
+                self.taken = Some(self.read.clone());
             }
         }
 

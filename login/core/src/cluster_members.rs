@@ -11,7 +11,7 @@ use crate::name_normalisation::shorten;
 /// Stands in a report's `release` once its verifier has stopped.
 pub(crate) const STOPPED: &str = "stopped";
 
-/// What a verifier tells the others. An earlier release tells nothing.
+/// What a verifier tells the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VerifierDetails {
@@ -61,11 +61,6 @@ impl ClusterMember {
             details: details.clone(),
         }
     }
-
-    /// Such a verifier reads the applications only from its own file.
-    pub fn is_older_release(&self) -> bool {
-        self.details.settings.is_empty()
-    }
 }
 
 /// Twelve hexadecimal digits that tell values apart. They are no defence against somebody who chooses the values.
@@ -97,11 +92,8 @@ pub(crate) fn mark_outliers(members: &mut [ClusterMember]) {
         let own = &one.details.settings;
         let usual = &norm.details.settings;
         let keys = BTreeSet::from_iter(own.keys().chain(usual.keys())).into_iter();
-        one.differs_in = match one.is_older_release() || norm.is_older_release() {
-            true => vec!["release".to_owned()],
-            false => (keys.filter(|key| own.get(*key) != usual.get(*key)))
-                .map(|key| shorten(key))
-                .collect(),
-        };
+        one.differs_in = (keys.filter(|key| own.get(*key) != usual.get(*key)))
+            .map(|key| shorten(key))
+            .collect();
     }
 }

@@ -406,7 +406,6 @@ impl LoginContext<'_> {
         let reasons = [
             self.now - quotas::REQUEST_NOTE_RETENTION + DAY,
             self.store.restored_at()?.unwrap_or(0),
-            self.store.mark_verifiers_without_notes(self.now)?,
             comparison.era.as_ref().map_or(0, |(_, since)| *since),
         ];
         Ok(reasons.into_iter().max().unwrap_or(self.now))

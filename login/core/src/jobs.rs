@@ -1,7 +1,9 @@
 //! The reports of the verifiers that share a database, and the work that one of them does for all.
 
+use base::release::is_supported_peer;
+
 use crate::cluster_members::{ClusterMember, STOPPED, VerifierDetails, mark_outliers};
-use crate::store::{JobLease, PostgresDurability};
+use crate::store::{HEARTBEAT_TIMEOUT, JobLease, PostgresDurability};
 use crate::{LoginContext, Result};
 
 impl LoginContext<'_> {
@@ -35,6 +37,16 @@ impl LoginContext<'_> {
         members.retain(|one| one.release != STOPPED);
         mark_outliers(&mut members);
         Ok(members)
+    }
+
+    /// The name of a running verifier whose release is too old to share the database with this one.
+    pub fn outdated_verifier(&self) -> Result<Option<String>> {
+        // A report from the far future is that of a wrong clock. It would outlast its verifier, and block every start.
+        let is_running = |one: &ClusterMember| one.seen_at <= self.now + HEARTBEAT_TIMEOUT;
+        let mut running = self.cluster_members()?.into_iter().filter(is_running);
+        Ok(running
+            .find(|one| !is_supported_peer(&one.release))
+            .map(|one| one.name))
     }
 
     /// The verifiers, including those that have stopped lately. One that only restarts must not leave the instance to a

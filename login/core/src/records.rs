@@ -495,8 +495,7 @@ pub struct LoginEvent {
     pub client: Option<String>,
     pub address: String,
     pub detail: Option<String>,
-    /// The user's permanent identifier. A verifier of an earlier release does not report it.
-    #[serde(default)]
+    /// The user's permanent identifier.
     pub sub: Option<String>,
     /// The device's label and its time of enrolment, while the database has the device. The log has neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -13,10 +13,9 @@ use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
 use login::app_registry::{AppChange, AppComparison, AppDifference, AppRegistryCommand};
 use login::settings::{Origin, RegisteredApp};
-use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest, UNKNOWN_REQUEST};
+use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
 use login_server::verifier::{Config, LoadedVerifierConfig, database};
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use serde::de::DeserializeOwned;
 use toml_edit::{Table, value};
 
 use crate::commands::login::verifier_client::{VerifierArgs, call_verifier};
@@ -28,8 +27,6 @@ enum AppChangeRoute {
     Verifier,
     /// The verifier is stopped, and the command opens the database itself.
     Database(Box<LoadedVerifierConfig>),
-    /// The verifier is of an earlier release, which takes applications only from its file.
-    Reload,
     /// The verifier is stopped, and reads the file when it starts. The error says why the database could not be used.
     File(Option<base::Error>),
 }
@@ -148,8 +145,7 @@ pub(super) fn change(
 
     // access(2) would not do: it reports a missing permission first, and a pod's user lacks that too.
     let is_read_only = statvfs(&path).is_ok_and(|at| at.f_flag.contains(StatVfsMountFlags::RDONLY));
-    let in_file =
-        matches!(route, AppChangeRoute::Reload | AppChangeRoute::File(_)) || !is_read_only;
+    let in_file = matches!(route, AppChangeRoute::File(_)) || !is_read_only;
     match in_file {
         true => replace(&path, &text)?,
         false => eprintln!(
@@ -166,17 +162,17 @@ pub(super) fn change(
         in_file,
     };
 
-    let sent = match route {
+    let mut outcome = match route {
         AppChangeRoute::Verifier => {
-            call_verifier(&config, &LoginOperatorRequest::ChangeApp(Box::new(command)))
+            let request = LoginOperatorRequest::ChangeApp(Box::new(command));
+            call_verifier::<AppListResponse>(&config, &request).map(drop)
         }
         AppChangeRoute::Database(loaded) => {
-            change_in_database(&loaded, AppChange::Command(&command))
+            change_in_database(&loaded, AppChange::Command(&command)).map(drop)
         }
-        AppChangeRoute::Reload => reload(&config).map(|()| AppListResponse::default()),
         AppChangeRoute::File(None) => {
             eprintln!("note: the verifier is not running; it reads this when it starts");
-            Ok(AppListResponse::default())
+            Ok(())
         }
         // The other machines would go on with what has just been taken away.
         AppChangeRoute::File(Some(error)) if config.database.is_some() && command.old.is_some() => {
@@ -191,11 +187,10 @@ pub(super) fn change(
                 "warning: only this machine's file has the change; repeat the command on a running machine too: {}",
                 error_chain(&error)
             );
-            Ok(AppListResponse::default())
+            Ok(())
         }
     };
 
-    let mut outcome = sent.map(warn_of_earlier_releases);
     if needs_reload {
         drop(lock);
         let lock = outcome.and_then(|()| lock_config_for_reload(verifier_args, consent.yes));
@@ -228,13 +223,8 @@ pub(super) fn compare_tables(verifier_args: &VerifierArgs) -> Result<AppComparis
     match find_route(verifier_args, &config)? {
         (AppChangeRoute::File(Some(error)), _) => Err(error),
         (AppChangeRoute::Database(loaded), _) => database::compare_tables(&loaded, warn),
-        (AppChangeRoute::Verifier, current) => Ok(call_if_supported(
-            &config,
-            &LoginOperatorRequest::CompareTables,
-        )?
-        .unwrap_or_else(|| AppComparison::between(&current.apps, &config.app))),
-        // The error says that the verifier is stopped, or too old.
-        (AppChangeRoute::Reload | AppChangeRoute::File(None), _) => {
+        // Without a verifier, the error says that it is stopped.
+        (AppChangeRoute::Verifier | AppChangeRoute::File(None), _) => {
             call_verifier(&config, &LoginOperatorRequest::CompareTables)
         }
     }
@@ -244,27 +234,17 @@ pub(super) fn compare_tables(verifier_args: &VerifierArgs) -> Result<AppComparis
 pub(super) fn apply_tables(verifier_args: &VerifierArgs, seen: Hash) -> Result {
     let _lock = lock_config(verifier_args)?;
     let config = verifier_args.config()?;
-    let after = match find_route(verifier_args, &config)? {
-        (AppChangeRoute::File(Some(error)), _) => return Err(error),
-        (AppChangeRoute::Database(loaded), _) => {
+    let applied = match find_route(verifier_args, &config)?.0 {
+        AppChangeRoute::File(Some(error)) => Err(error),
+        AppChangeRoute::Database(loaded) => {
             let tables = &loaded.config.app;
-            change_in_database(&loaded, AppChange::ApplyAsSeen { tables, seen })?
+            change_in_database(&loaded, AppChange::ApplyAsSeen { tables, seen })
         }
-        (_, current) => match call_if_supported(&config, &LoginOperatorRequest::ApplyAsSeen(seen))?
-        {
-            Some(after) => after,
-            // A verifier of 0.4.0 cannot check and apply in one step.
-            None => {
-                let comparison = AppComparison::between(&current.apps, &config.app);
-                comparison.ensure_unchanged(seen).map_err(refused)?;
-                call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
-                call_verifier(&config, &LoginOperatorRequest::ApplyTables)?
-            }
-        },
+        AppChangeRoute::Verifier | AppChangeRoute::File(None) => {
+            call_verifier(&config, &LoginOperatorRequest::ApplyAsSeen(seen))
+        }
     };
-
-    warn_of_earlier_releases(after);
-    Ok(())
+    applied.map(drop)
 }
 
 /// Shows the differences. If one undoes a change from elsewhere, warns, and asks the `question`.
@@ -295,7 +275,7 @@ fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<Fil
     let mut agreed = None;
     loop {
         let lock = lock_config(verifier_args)?;
-        // A verifier that is stopped, or finds a mistake in the file, takes no edits. One of 0.4.0 cannot name them.
+        // A verifier that is stopped, or finds a mistake in the file, takes no edits.
         match call_verifier::<AppComparison>(
             &verifier_args.config()?,
             &LoginOperatorRequest::CompareEdits,
@@ -311,28 +291,13 @@ fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<Fil
     }
 }
 
-/// Sends a request. `None` if the verifier's release does not know it.
-fn call_if_supported<T: DeserializeOwned>(
-    config: &Config,
-    request: &LoginOperatorRequest,
-) -> Result<Option<T>> {
-    match call_verifier(config, request) {
-        Err(error) if error.to_string() == UNKNOWN_REQUEST => Ok(None),
-        answer => answer.map(Some),
-    }
-}
-
 fn find_route(
     verifier_args: &VerifierArgs,
     config: &Config,
 ) -> Result<(AppChangeRoute, AppListResponse)> {
     if is_running(config) {
-        return Ok(
-            match call_if_supported(config, &LoginOperatorRequest::Apps)? {
-                Some(current) => (AppChangeRoute::Verifier, current),
-                None => (AppChangeRoute::Reload, apps_from_config(config)),
-            },
-        );
+        let current = call_verifier(config, &LoginOperatorRequest::Apps)?;
+        return Ok((AppChangeRoute::Verifier, current));
     }
 
     let has_a_set =
@@ -386,14 +351,6 @@ fn is_running(config: &Config) -> bool {
     connected
         .err()
         .is_none_or(|error| error.kind() == ErrorKind::PermissionDenied)
-}
-
-fn warn_of_earlier_releases(current: AppListResponse) {
-    for name in current.of_earlier_releases {
-        eprintln!(
-            "warning: the verifier {name} runs an earlier release: copy the [[app]] tables to it, and reload there"
-        );
-    }
 }
 
 /// `text` with the table of `id` made `new`. `apps` are its tables. Keys that stay the same keep their comments.

@@ -44,7 +44,7 @@ impl EventsArgs {
     }
 
     /// Reads from the newest page back, and returns the events oldest first. The command applies `--since` itself,
-    /// because a verifier of an earlier release refuses a filter that it does not know.
+    /// because the verifier's filter has no lower bound.
     fn read_pages(
         &self,
         mut fetch: impl FnMut(&EventFilter, u32) -> Result<Vec<LoginEvent>>,

@@ -306,13 +306,11 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
         call_verifier::<()>(&config, &LoginOperatorRequest::AwaitSuspension(forgotten))?;
     }
 
-    let after: verifier::VerifierStatus =
-        call_verifier(&config, &LoginOperatorRequest::Acknowledge(findings.found))?;
-    // A verifier of 0.6.0 has ended both warnings by now, and does not know the second request.
-    if after
-        .logs
-        .is_some_and(|logs| !logs.findings.unsuspended.is_empty())
-    {
+    call_verifier::<verifier::VerifierStatus>(
+        &config,
+        &LoginOperatorRequest::Acknowledge(findings.found),
+    )?;
+    if !findings.unsuspended.is_empty() {
         call_verifier::<()>(
             &config,
             &LoginOperatorRequest::ConfirmSuspension(findings.unsuspended),

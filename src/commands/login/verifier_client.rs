@@ -89,7 +89,7 @@ impl VerifierArgs {
             .warn();
     }
 
-    /// Asks the verifier for warnings. One that is stopped, or of an earlier release, gives none.
+    /// Asks the verifier for warnings. One that is stopped gives none.
     fn fetch_warnings(&self, request: &LoginOperatorRequest) -> VerifierWarnings {
         let asked = self
             .config()

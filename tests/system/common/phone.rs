@@ -99,7 +99,7 @@ impl SimulatedPhone {
         };
         api(browser, "context", &json!({ "request": request }))?;
         let mut back = self.sign_in(browser, Some(request))?;
-        // News, or a verifier of 0.5.0, leave the code to a further call.
+        // News leave the code to a further call.
         if back["onward"].is_string() {
             back = api(browser, "onward", &json!({ "onward": back["onward"] }))?;
         }

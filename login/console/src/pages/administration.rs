@@ -257,7 +257,7 @@ impl PageContext<'_> {
 
 /// The fields by which a form names the application as its page has shown it.
 fn hidden_app_fields(shown: &AppDetails) -> Markup {
-    html! { (hidden("id", &shown.app.id)) @if let Some(seen) = &shown.version { (hidden("seen", seen)) } }
+    html! { (hidden("id", &shown.app.id)) (hidden("seen", &shown.version)) }
 }
 
 pub(super) fn app_link(app: &RegisteredApp) -> Markup {

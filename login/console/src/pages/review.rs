@@ -244,7 +244,7 @@ pub(crate) fn for_new_secret(shown: &AppDetails) -> ActionReview {
         shown.app.id
     );
     ActionReview {
-        version: shown.version.clone(),
+        version: Some(shown.version.clone()),
         ..ActionReview::new(sentence, app_privileges(shown))
     }
 }
@@ -252,7 +252,7 @@ pub(crate) fn for_new_secret(shown: &AppDetails) -> ActionReview {
 pub(crate) fn for_remove_app(shown: &AppDetails) -> ActionReview {
     let sentence = format!("Remove the application {} permanently.", shown.app.id);
     ActionReview {
-        version: shown.version.clone(),
+        version: Some(shown.version.clone()),
         ..ActionReview::new(sentence, html! {})
     }
 }

@@ -41,8 +41,13 @@ impl ConsoleFixture {
         let keys = IdTokenKeys(vec![IdTokenKey::from_pem(pem.as_bytes()).unwrap()])
             .jwks()
             .keys;
-        let member =
-            json!({ "name": "hedy", "desk": { "group": "desk", "application": "console" } });
+        let member = json!({
+            "name": "hedy",
+            "desk": { "group": "desk", "application": "console" },
+            "administers": false,
+            "apps": {},
+            "sends_email": true,
+        });
         Self {
             console: ConsoleServer::new(&serde_json::from_value(config).unwrap()).unwrap(),
             key: EncodingKey::from_rsa_pem(pem.as_bytes()).unwrap(),

@@ -243,11 +243,11 @@ impl LoginContext<'_> {
         }
     }
 
-    /// A token outlasts a refresh, so its `jti` ends with its grant's hash. A token of 0.4.0 has only the `token_hash`.
+    /// A token outlasts a refresh, so its `jti` ends with its grant's hash.
     pub(crate) fn grant_of_api_token(&self, token: &ApiToken) -> Result<Option<OAuthGrant>> {
         match token.jti.split('.').nth(2) {
             Some(hash) => self.store.grant(hash),
-            None => self.store.grant_of_token(token.owner()),
+            None => Ok(None),
         }
     }
 

@@ -124,9 +124,7 @@ impl LoginContext<'_> {
                 user = Some(administrator);
                 ("console", named())
             }
-            AppChange::Apply | AppChange::ApplyAsSeen { .. } => {
-                ("apply", before.compare(&after.apps()).differences)
-            }
+            AppChange::ApplyAsSeen { .. } => ("apply", before.compare(&after.apps()).differences),
             AppChange::Reload { .. } => ("reload", registry.differences(new, &before.base())),
             AppChange::None | AppChange::Disputed | AppChange::Agreed { .. } => {
                 ("start", registry.differences(new, &before.base()))

@@ -9,12 +9,9 @@ use crate::name_normalisation::shorten;
 use crate::{MINUTE, Result, Seconds, random};
 
 /// A verifier that has not reported for so long is gone.
-pub(super) const HEARTBEAT_TIMEOUT: Seconds = 3 * MINUTE;
+pub(crate) const HEARTBEAT_TIMEOUT: Seconds = 3 * MINUTE;
 /// After so long, another verifier may take over the work of one that was killed.
 const LEASE_LIFETIME: Seconds = 2 * MINUTE;
-
-/// The row of the table `site` that says until when a verifier may have made requests without notes.
-const UNNOTED_UNTIL_ROW: &str = "unnoted until";
 
 /// One claim to a piece of work.
 #[derive(Debug)]
@@ -79,28 +76,8 @@ impl LoginStore<'_> {
         })
     }
 
-    /// Returns until when a verifier of an earlier release may have run. It records that, since their reports are deleted.
-    pub(crate) fn mark_verifiers_without_notes(&self, now: Seconds) -> Result<Seconds> {
-        let earlier = self
-            .cluster_members(0)?
-            .into_iter()
-            .filter(|one| !one.details.keeps_notes);
-        let last = earlier
-            .map(|one| now.min(one.seen_at.saturating_add(HEARTBEAT_TIMEOUT)))
-            .max();
-
-        let known = self.instance_value(UNNOTED_UNTIL_ROW)?.unwrap_or(0);
-        match last.filter(|last| *last > known) {
-            Some(last) => self
-                .put_instance_value(UNNOTED_UNTIL_ROW, &last)
-                .map(|()| last),
-            None => Ok(known),
-        }
-    }
-
     /// For the only verifier, whose name may have changed since its last start.
-    pub(super) fn deregister_all_verifiers(&self, now: Seconds) -> Result<()> {
-        self.mark_verifiers_without_notes(now)?;
+    pub(super) fn deregister_all_verifiers(&self) -> Result<()> {
         self.run("DELETE FROM verifier", &[])?;
         self.run("DELETE FROM lease", &[])
     }

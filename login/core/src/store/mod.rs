@@ -59,6 +59,7 @@ pub(crate) use self::app_sessions::AppSession;
 pub use self::backup::{BackupTrust, LoginRestoreReport};
 pub(crate) use self::bookkeeping::{NewLoginEvent, UsageQuota};
 pub use self::carry_over::{CarriedRestrictions, NewerRestrictions};
+pub(crate) use self::cluster_members::HEARTBEAT_TIMEOUT;
 pub use self::cluster_members::JobLease;
 use self::columns::{FromColumn, SqlParams, ToColumn, column, to_columns};
 pub use self::database::{DatabaseLocation, DatabaseStartupState, LoginDatabase, StateDirHistory};

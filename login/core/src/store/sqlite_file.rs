@@ -96,7 +96,7 @@ impl LoginDatabase {
             if halts || last_restriction == 0 {
                 store.supersede_earlier_copies()?;
             }
-            store.deregister_all_verifiers(now)
+            store.deregister_all_verifiers()
         })?;
         state_dir.create_anchor(store.generation()?)?;
         state_dir.anchor_restriction(store.last_restriction()?)?;

@@ -78,7 +78,11 @@ fn a_reload_brings_only_the_keys_that_have_changed_in_the_file() {
     assert_eq!(fixture.reload(&mut two, &named, false), "shop:staff");
     assert_eq!(two.apps()[0].name.as_deref(), Some("Named"));
     assert_eq!(two.differing_ids(), ["shop", "wiki"]);
-    assert_eq!(fixture.sync(&mut two, AppChange::Apply), "shop: wiki:");
+    let apply = AppChange::ApplyAsSeen {
+        tables: &named,
+        seen: two.compare(&named).seen,
+    };
+    assert_eq!(fixture.sync(&mut two, apply), "shop: wiki:");
     assert_eq!(fixture.sync(&mut one, AppChange::None), "shop: wiki:");
 }
 

@@ -237,8 +237,42 @@ fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
         fixture.count_rows("meta WHERE version = 4 AND needs = 3"),
         1
     );
-    fixture.execute_sql("INSERT INTO verifier VALUES ('old', '', '', 9999999999)");
-    assert!(fixture.login().cluster_members().unwrap()[0].is_older_release());
+
+    // A verifier of that version writes no details.
+    let now = fixture.now.get();
+    fixture.execute_sql(&format!(
+        "INSERT INTO verifier VALUES ('old', '0.4.0', '', {now})"
+    ));
+    assert_eq!(fixture.login().outdated_verifier().unwrap().unwrap(), "old");
+}
+
+#[test]
+fn a_verifier_before_the_oldest_peer_counts_only_while_it_runs() {
+    let fixture = LoginFixture::new();
+    let report = |name, release| {
+        let details = VerifierDetails::default();
+        (fixture.login().record_heartbeat(name, release, &details)).unwrap();
+    };
+    let outdated = || fixture.login().outdated_verifier().unwrap();
+
+    report("one", "0.9.0 (b27a60e)");
+    report("two", "0.10.0 (0123456)");
+    assert_eq!(outdated(), None);
+
+    report("old", "0.8.0 (e58d71c)");
+    assert_eq!(outdated().as_deref(), Some("old"));
+    fixture.login().deregister_verifier("old").unwrap();
+    assert_eq!(outdated(), None);
+
+    // A verifier that is killed leaves its row behind.
+    report("old", "0.8.0 (e58d71c)");
+    fixture.advance_clock(3 * crate::MINUTE - 1);
+    assert_eq!(outdated().as_deref(), Some("old"));
+    fixture.advance_clock(1);
+    assert_eq!(outdated(), None);
+
+    fixture.execute_sql("UPDATE verifier SET seen_at = 9999999999");
+    assert_eq!(outdated(), None);
 }
 
 #[test]

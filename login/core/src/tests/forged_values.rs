@@ -151,7 +151,7 @@ fn a_forged_approval_gets_no_code() {
     let without_approval = json!({ "user": ann.name.user(), "device": ann.name.id(), "sid": null });
     assert_refusal(
         onward(&genuine, &at_shop, without_approval),
-        LoginRefusal::Expired,
+        LoginRefusal::StaleRequest,
     );
     assert!(onward(&genuine, &at_shop, json!({})).is_ok());
 

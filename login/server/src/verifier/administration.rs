@@ -73,9 +73,8 @@ pub struct AppDetails {
     /// Whether MIRACL's client gets its tokens, which needs `stock_clients` too.
     #[serde(default)]
     pub takes_stock_clients: bool,
-    /// Changes with every setting, and with the secret. A verifier of 0.4.0 gives none.
-    #[serde(default)]
-    pub version: Option<String>,
+    /// Changes with every setting, and with the secret.
+    pub version: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -160,7 +159,7 @@ pub(super) fn execute(
             let app = settings.app(&id).ok_or_else(unknown)?;
             Ok(ConsoleAdminResponse::Application(Box::new(AppDetails {
                 app: app.without_secret(),
-                version: Some(app.version_with_secret()),
+                version: app.version_with_secret(),
                 warnings: login.settings_warnings(Some(&id))?,
                 failed_calls: login.failed_calls(app, MAX_FAILED_CALLS)?,
                 takes_stock_clients: settings.miracl.is_some() && app.stock,

@@ -201,7 +201,7 @@ async fn api(call: &ForwardedPortalRequest) -> Result<BufferedResponse> {
     let context = &call.context;
     let browser = call.browser();
 
-    // A tab names the user whose account it shows. That is a query because an earlier release ignores it.
+    // A tab names the user whose account it shows.
     if let Some(user) = call.query().get("user") {
         let user = user.parse().map_err(|_| LoginRefusal::Malformed)?;
         context.decide(|login| login.ensure_no_other_user(&browser, user))?;
@@ -391,7 +391,6 @@ async fn finish(
 ) -> Result<BufferedResponse> {
     let context = &call.context;
     let browser = call.browser();
-    // The flag is a query because a verifier of 0.5.0 ignores that, and refuses an unknown member.
     let goes_onward = call.head.uri.query() == Some("onward");
     let steps = async {
         let counted = context.decide_in_task(|login| login.count_answer(finish, &browser));

@@ -82,6 +82,23 @@ pub(super) fn open(
     Ok((database, found))
 }
 
+/// Takes the place of this machine's last verifier. Refuses to run beside another one that is too old.
+pub(super) fn join_cluster(
+    database: &LoginDatabase,
+    loaded: &LoadedVerifierConfig,
+    name: &str,
+) -> Result {
+    let login = LoginContext::new(database, &loaded.settings, "").map_err(add_remedy)?;
+    login.deregister_verifier(name).map_err(add_remedy)?;
+
+    match login.outdated_verifier().map_err(add_remedy)? {
+        None => Ok(()),
+        Some(other) => Err(base::release::outdated_peer(&format!(
+            "the verifier {other}, which has used this database in the last three minutes,"
+        ))),
+    }
+}
+
 /// For a command while this machine's verifier is stopped: notes its request in the database itself.
 pub(super) fn record_own_request(path: &Path, note: base::Hash) -> Result {
     let loaded = LoadedVerifierConfig::read(path)?;
@@ -158,7 +175,7 @@ pub fn change_apps(
             ..loaded.settings.clone()
         };
         LoginContext::new(database, &settings, "")?.apply_app_changes(&before)?;
-        Ok(AppListResponse::new(&known, &login.cluster_members()?))
+        Ok(AppListResponse::new(&known))
     })
 }
 

@@ -34,7 +34,7 @@ pub struct DtaLogsStatus {
     pub findings: DtaLogFindings,
     /// The D-TAs whose logs this verifier could not prove or read in its last round.
     pub unchecked: BTreeMap<String, UncheckedDtaLog>,
-    /// Who the login is at each D-TA. A verifier of 0.5.0 does not say.
+    /// Who the login is at each D-TA.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accounts: Vec<DtaCustomerAccount>,
 }

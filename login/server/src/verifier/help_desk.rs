@@ -75,21 +75,16 @@ pub enum HelpDeskRequest {
 #[derive(Serialize, Deserialize)]
 pub struct ConsoleMembership {
     pub name: String,
-    /// Without `admin_group`, which a console of an earlier release does not know. That group is among the protected ones.
+    /// Without `admin_group`. That group is among the protected ones.
     pub desk: HelpDesk,
-    #[serde(default)]
     pub administers: bool,
-    #[serde(default)]
     pub admin_group: Option<String>,
     /// The names of the applications, by their ids.
-    #[serde(default)]
     pub apps: BTreeMap<String, String>,
     /// When an import last set the users' groups, if the next one will do so too.
-    #[serde(default)]
     pub groups_imported_at: Option<Seconds>,
-    /// Whether the verifier has a `mail_command`. One of an earlier release does not say.
-    #[serde(default)]
-    pub sends_email: Option<bool>,
+    /// Whether the verifier has a `mail_command`.
+    pub sends_email: bool,
 }
 
 /// Beside the operator socket: `console.sock` for `operator.sock`.
@@ -166,7 +161,7 @@ async fn execute(
                 admin_group,
                 apps: apps.collect(),
                 groups_imported_at: context.run_blocking(|login| login.groups_imported_at())?,
-                sends_email: Some(context.settings.sends_email),
+                sends_email: context.settings.sends_email,
             }));
         }
         HelpDeskRequest::Administer(request) => {

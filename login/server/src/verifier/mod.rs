@@ -44,7 +44,7 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http_body_util::Either;
-use login::applications::{FormParams, bearer_token};
+use login::applications::bearer_token;
 use login::{Error, LoginRefusal};
 use server_support::http::{
     BufferedResponse, ReplyBody, file_reply, json_reply, reply, serve_one, serve_until,
@@ -225,12 +225,8 @@ async fn serve_portal(verifier: Arc<VerifierServer>, stream: UnixStream, shutdow
 async fn serve_operator(verifier: Arc<VerifierServer>, stream: UnixStream) {
     if let Ok(uid) = AllowedUsers::with_own_user(&[]).admit(&stream) {
         let verifier = &verifier;
-        serve_one(stream, operator::MAX_REQUEST_LEN, |head, body| async move {
-            // A console of an earlier release names the person that it acts for.
-            let query = FormParams::parse(head.uri.query().unwrap_or_default().as_bytes());
-            let by = query
-                .get("for")
-                .map_or_else(|| format!("uid {uid}"), |name| format!("console {name}"));
+        serve_one(stream, operator::MAX_REQUEST_LEN, |_, body| async move {
+            let by = format!("uid {uid}");
             verifier.refresh_if_stale();
             operator_reply(operator::answer(&verifier.context(&by), &body).await)
         })

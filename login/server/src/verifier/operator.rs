@@ -25,12 +25,14 @@ use super::state::VerifierStatus;
 /// Room for the JSON of any list within the limits of `login::roster`, even if every character needs an escape.
 pub(crate) const MAX_REQUEST_LEN: usize = 1 << 30;
 /// What every release answers to a request that it does not know.
-pub const UNKNOWN_REQUEST: &str =
+pub(super) const UNKNOWN_REQUEST: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum LoginOperatorRequest {
+    /// Returns the verifier's version.
+    Version,
     /// These return a [`VerifierStatus`].
     Status,
     /// Stops waiting for the D-TAs' lists after a restore.
@@ -131,7 +133,7 @@ pub enum LoginOperatorRequest {
         delivery: InvitationDelivery,
         force: bool,
         dry_run: bool,
-        /// See [`login::imports::ImportList::spared`]. An earlier release refuses the request, since it would disable these users.
+        /// See [`login::imports::ImportList::spared`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         spared: Option<Vec<UserUpdate>>,
     },
@@ -159,8 +161,6 @@ pub enum LoginOperatorRequest {
     /// These return [`AppListResponse`].
     Apps,
     ChangeApp(Box<AppRegistryCommand>),
-    /// Puts the `[[app]]` tables of the last reload in force, as they are.
-    ApplyTables,
     /// Puts the file's tables in force and reloads the rest, unless [`AppComparison::seen`] would now be another.
     ApplyAsSeen(Hash),
     /// Returns a [`AppComparison`] of the file's tables with the applications in force.
@@ -183,6 +183,7 @@ impl LoginOperatorRequest {
 #[serde(untagged)]
 pub(super) enum LoginOperatorResponse {
     Nothing,
+    Version(&'static str),
     Status(VerifierStatus),
     Owner(UserView),
     Owners(Vec<UserView>),

@@ -7,30 +7,57 @@ use std::time::Duration;
 
 use base::error::failed;
 use base::files::{self, DraftFile, FileVisibility};
+use base::release::{is_supported_peer, outdated_peer};
 use base::{Error, ExitKind, Result};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use login::RollbackAlarm;
 use serde::de::DeserializeOwned;
 use server_support::http::exchange_with;
 use server_support::process::run_blocking;
 use tokio::net::UnixStream;
 
 use super::Config;
-use super::operator::LoginOperatorRequest;
+use super::operator::{LoginOperatorRequest, UNKNOWN_REQUEST};
 
 /// Sends a request to the verifier, and returns its result.
 pub fn call_verifier<T: DeserializeOwned>(
     config: &Config,
     operator_request: &LoginOperatorRequest,
 ) -> Result<T> {
+    ensure_supported(&config.operator_socket)?;
+    call(&config.operator_socket, operator_request)
+}
+
+/// Refuses a verifier that is too old for this command, before that verifier gets any request with an effect.
+fn ensure_supported(socket: &Path) -> Result {
+    let is_unknown = |error: &Error| error.to_string() == UNKNOWN_REQUEST;
+
+    let is_supported = match call::<String>(socket, &LoginOperatorRequest::Version) {
+        Ok(version) => is_supported_peer(&version),
+        // Release 0.9.0 does not tell its version, but is the first to know this request. No alarm has that time, so
+        // the request changes nothing.
+        Err(error) if is_unknown(&error) => {
+            let no_alarm = LoginOperatorRequest::AcknowledgeRollback(RollbackAlarm {
+                detected_at: -1,
+                lost_since: None,
+                halts: false,
+            });
+            !call::<()>(socket, &no_alarm).is_err_and(|error| is_unknown(&error))
+        }
+        Err(error) => return Err(error),
+    };
+
+    match is_supported {
+        true => Ok(()),
+        false => Err(outdated_peer("the verifier")),
+    }
+}
+
+fn call<T: DeserializeOwned>(socket: &Path, operator_request: &LoginOperatorRequest) -> Result<T> {
     let mut body = Vec::new();
-    run_blocking(call_into(
-        &config.operator_socket,
-        operator_request,
-        &mut body,
-    ))??
-    .map_err(failed)?;
+    run_blocking(call_into(socket, operator_request, &mut body))??.map_err(failed)?;
     serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
         true => failed("the verifier's response was truncated")
             .remedy_is("see the verifier's log for the cause"),
@@ -41,6 +68,8 @@ pub fn call_verifier<T: DeserializeOwned>(
 /// Has the verifier copy its database into the new file `out`.
 pub fn back_up(config: &Config, out: &Path) -> Result {
     files::ensure_absent(out)?;
+    ensure_supported(&config.operator_socket)?;
+
     let draft = DraftFile::new(out, FileVisibility::Secret)?;
     let mut paced = PeriodicSyncWriter::new(draft.file());
     run_blocking(call_into(
@@ -124,10 +153,7 @@ async fn receive(
 ) -> io::Result<Result<io::Result<()>>> {
     let (head, mut body) = reply.into_parts();
     if head.status == 413 {
-        let error = failed("this request is too large for the verifier");
-        return Ok(Err(error.remedy_is(
-            "restart the verifier after an upgrade, since 0.4.0 accepts only 64 MiB",
-        )));
+        return Ok(Err(failed("this request is too large for the verifier")));
     }
 
     if head.status != 200 {
@@ -153,4 +179,66 @@ async fn receive(
         }
     }
     Ok(Ok(Ok(())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use server_support::http::{reply, serve_one};
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    /// Checks a verifier that gives these answers in turn. Returns the result, and the requests that it has got.
+    fn check(answers: &'static [(u16, &str)]) -> (Result, Vec<String>) {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("operator.sock");
+        let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+        listener.set_nonblocking(true).unwrap();
+
+        let (arrived, requests) = mpsc::channel();
+        let serving = async move {
+            let listener = UnixListener::from_std(listener).unwrap();
+            for &(status, text) in answers {
+                let (stream, _) = listener.accept().await.unwrap();
+                let arrived = &arrived;
+                serve_one(stream, 1_024, |_, body| async move {
+                    arrived
+                        .send(String::from_utf8(body.to_vec()).unwrap())
+                        .unwrap();
+                    reply(status, "text/plain", text.into(), None)
+                })
+                .await;
+            }
+        };
+        std::thread::spawn(|| run_blocking(serving).unwrap());
+
+        (ensure_supported(&socket), requests.try_iter().collect())
+    }
+
+    #[test]
+    fn a_verifier_that_tells_its_version_is_asked_nothing_else() {
+        let (result, requests) = check(&[(200, r#""0.10.0""#)]);
+        result.unwrap();
+        assert_eq!(requests, [r#""version""#]);
+    }
+
+    #[test]
+    fn a_verifier_of_the_oldest_peer_is_accepted_and_an_older_one_refused() {
+        let (result, _) = check(&[(500, UNKNOWN_REQUEST), (409, "the alarm has changed")]);
+        result.unwrap();
+
+        let (result, requests) = check(&[(500, UNKNOWN_REQUEST), (500, UNKNOWN_REQUEST)]);
+        let error = result.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the verifier runs a release before 0.9.0, which this release cannot work with"
+        );
+        assert_eq!(error.exit(), ExitKind::Refused);
+        assert_eq!(
+            requests[1],
+            r#"{"acknowledge-rollback":{"detected_at":-1,"lost_since":null}}"#
+        );
+    }
 }

@@ -11,7 +11,7 @@ use client::{RequestRecord, RequestRecordStore};
 use login::LoginContext;
 
 use super::config::LoadedVerifierConfig;
-use super::operator::{LoginOperatorRequest, UNKNOWN_REQUEST};
+use super::operator::LoginOperatorRequest;
 use super::state::VerifierServer;
 use super::{Config, call_verifier, database};
 
@@ -85,16 +85,12 @@ impl RequestRecordStore for CommandRequestRecorder {
             return Ok(());
         };
 
-        match error_chain(&unasked) {
-            // The login service raises no alarm over an ordinary request while such a verifier runs.
-            why if why.contains(UNKNOWN_REQUEST) => Ok(()),
-            why if unasked.exit() == ExitKind::Refused => Err(why),
-            _ => {
-                let _turn = lock(&self.database_lock);
-                database::record_own_request(&self.path, note.digest())
-                    .map_err(|error| error_chain(&error))
-            }
+        if unasked.exit() == ExitKind::Refused {
+            return Err(error_chain(&unasked));
         }
+
+        let _turn = lock(&self.database_lock);
+        database::record_own_request(&self.path, note.digest()).map_err(|error| error_chain(&error))
     }
 }
 

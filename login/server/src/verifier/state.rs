@@ -184,10 +184,10 @@ impl VerifierServer {
         let loaded = LoadedVerifierConfig::new(config)?;
         let (database, found) = database::open(&loaded, file.path())?;
         let name = own_name(&loaded);
+        database::join_cluster(&database, &loaded, &name)?;
 
         let take_up = || {
             let login = LoginContext::new(&database, &loaded.settings, "import")?;
-            login.deregister_verifier(&name)?;
             login.recover_interrupted_work(&name, true)?;
             let apps = login.known_apps(&loaded.config.app);
             Ok((login.era(), login.epoch(), apps))
@@ -236,7 +236,6 @@ impl VerifierServer {
             ),
         });
 
-        // The first report replaces that of an earlier release on this machine, so the notes come before it.
         verifier
             .begin_recording_requests(&verifier.current().0)
             .and_then(|()| verifier.synchronise(ClusterSyncTrigger::Start, None))

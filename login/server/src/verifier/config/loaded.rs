@@ -181,7 +181,7 @@ impl LoadedVerifierConfig {
                 help_desk = desk,
         };
 
-        // A verifier of 0.4.0 lacks this key, and must not count as different for that during an upgrade.
+        // A verifier of 0.9.0 leaves the usual value out, and must not count as different for that during an upgrade.
         let is_usual = config.refresh_idle_days.get() == USUAL_IDLE_DAYS;
         let all = all
             .into_iter()

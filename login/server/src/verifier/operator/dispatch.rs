@@ -39,6 +39,7 @@ pub(in crate::verifier) async fn execute(
     request: LoginOperatorRequest,
 ) -> Result<LoginOperatorResponse> {
     Ok(match request {
+        LoginOperatorRequest::Version => LoginOperatorResponse::Version(env!("CARGO_PKG_VERSION")),
         LoginOperatorRequest::Status => {
             context.refresh_dta_records().await;
             // Only a write shows that a standby confirms.
@@ -109,7 +110,6 @@ pub(in crate::verifier) async fn execute(
             block_in_place(|| mark_tables_in_effect(context));
             apps
         }
-        LoginOperatorRequest::ApplyTables => change_apps(context, AppChange::Apply)?,
         LoginOperatorRequest::ApplyAsSeen(seen) => {
             reload(context, Some(seen)).await?;
             change_apps(context, AppChange::None)?
@@ -286,7 +286,6 @@ fn change_apps(context: &VerifierContext, change: AppChange<'_>) -> Result<Login
         let cluster_state = lock(&context.verifier.cluster_state);
         Ok(LoginOperatorResponse::Apps(AppListResponse::new(
             &cluster_state.apps,
-            &cluster_state.members,
         )))
     })
 }

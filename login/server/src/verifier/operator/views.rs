@@ -2,7 +2,6 @@
 
 use login::api::{DeviceView, SessionView};
 use login::app_registry::KnownApps;
-use login::cluster_members::ClusterMember;
 use login::imports::ImportChanges;
 use login::provenance::{EmailAddressSource, UserProvenance};
 use login::settings::RegisteredApp;
@@ -15,17 +14,13 @@ pub struct AppListResponse {
     pub apps: Vec<RegisteredApp>,
     /// The ids for which this machine's tables say something else.
     pub differing: Vec<String>,
-    /// The verifiers that read the applications only from their own files.
-    pub of_earlier_releases: Vec<String>,
 }
 
 impl AppListResponse {
-    pub(in crate::verifier) fn new(known: &KnownApps, members: &[ClusterMember]) -> Self {
-        let earlier = members.iter().filter(|one| one.is_older_release());
+    pub(in crate::verifier) fn new(known: &KnownApps) -> Self {
         Self {
             apps: known.apps(),
             differing: known.differing_ids(),
-            of_earlier_releases: earlier.map(|one| one.name.clone()).collect(),
         }
     }
 }
@@ -38,13 +33,13 @@ pub struct UserView {
     /// Only for a single user: others who have the same address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares_address_with: Vec<String>,
-    /// Only for a single user, and not from a verifier of an earlier release.
+    /// Only for a single user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provenance: Option<UserProvenance>,
-    /// Where the user is signed in. Only for a single user, and not from a verifier of 0.4.0.
+    /// Where the user is signed in. Only for a single user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions: Option<Vec<SessionView>>,
-    /// Whether the help desk may enable the user. Only for a single user who is disabled, and not from a verifier of 0.5.0.
+    /// Whether the help desk may enable the user. Only for a single user who is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disabled_by_help_desk: Option<bool>,
 }
