@@ -100,11 +100,7 @@ pub fn ping(args: &PingArgs) -> Result {
 
 /// Where a command reaches the `role` that has bound `listen`. Under Compose, the two are in different networks, and a
 /// variable has the address. `None` if this command has no way there.
-pub(crate) fn listener_address(
-    role: ServerRole,
-    listen: SocketAddr,
-    public_port: Option<u16>,
-) -> Option<Result<SocketAddr>> {
+pub(crate) fn listener_address(role: ServerRole, listen: SocketAddr) -> Option<Result<SocketAddr>> {
     let variable = format!("DTA_{}_ADDRESS", role.name().to_uppercase());
     if let Ok(name) = std::env::var(&variable) {
         // The name of a stopped container has no address.
@@ -115,13 +111,9 @@ pub(crate) fn listener_address(
             ))
         }));
     }
-    if std::env::var_os(START_WITH_VARIABLE).is_none() {
-        return Some(Ok(listen));
-    }
-
-    // The Compose file of release 0.6.0 lacks the variable. It publishes the proxy, usually on the public port.
-    let published = SocketAddr::new(listen.ip(), public_port?);
-    Some(Ok(connect_tcp(published).map_or(listen, |_| published)))
+    std::env::var_os(START_WITH_VARIABLE)
+        .is_none()
+        .then_some(Ok(listen))
 }
 
 pub(crate) fn probe_tcp(role: ServerRole, address: SocketAddr) -> Result {

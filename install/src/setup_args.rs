@@ -536,7 +536,7 @@ impl ListenArgs {
 
         if self.is_guided {
             // A container binds `address` in its own network, so only the port that it publishes must be free here.
-            match crate::ping::listener_address(role, address, None) {
+            match crate::ping::listener_address(role, address) {
                 Some(Ok(published)) if published != address => ensure_address_free(
                     published,
                     "stop that program, or publish another port and put it into the public address",

@@ -111,11 +111,6 @@ remove() {
   if ! flock --nonblock "$directory"; then
     kill -- "-$(<"$DEMO/group")" 2>/dev/null || true
     await_end "$directory"
-  elif [ ! -e "$DEMO/group" ]; then
-    # The demo of an earlier release has no group, only a file for each server.
-    for pid in $(cat "$DEMO"/*.pid 2>/dev/null); do
-      grep -qsx dta "/proc/$pid/comm" && kill "$pid" && timeout 30 tail --pid "$pid" -s 0.1 -f /dev/null || true
-    done
   fi
   rm -rf "$DEMO"
   exec {directory}<&-

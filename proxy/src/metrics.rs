@@ -73,19 +73,12 @@ async fn fetch_metrics(view: &AuthorityView) -> Option<BufferedResponse> {
     let mut request = Request::new(bytes::Bytes::new());
     *request.uri_mut() = internal_uri(METRICS_PATH);
     let answer = view.link()?.send(request).await.ok()?;
-
-    match answer.status() {
-        StatusCode::OK => {
-            let text = read_body(answer.into_body(), MAX_METRICS_LEN).await.ok()?;
-            Some(metrics_reply(text.into()))
-        }
-        StatusCode::NOT_FOUND => {
-            let why = "the authority runs an earlier release, which serves its metrics only on loopback; \
-                       upgrade it, restart it and unlock it\n";
-            Some(reply(501, "text/plain", why.into(), None))
-        }
-        _ => None,
+    if answer.status() != StatusCode::OK {
+        return None;
     }
+
+    let text = read_body(answer.into_body(), MAX_METRICS_LEN).await.ok()?;
+    Some(metrics_reply(text.into()))
 }
 
 async fn fetch_health(view: &AuthorityView) -> Option<IssuingHealth> {
@@ -96,7 +89,6 @@ async fn fetch_health(view: &AuthorityView) -> Option<IssuingHealth> {
         return serde_json::from_slice(&read_body(reply.into_body(), 1_024).await.ok()?).ok();
     }
 
-    // The authority is issuing, or is an older release without this endpoint.
     Some(IssuingHealth::from_reason(
         matches!(view, AuthorityView::Sealed(_)).then(|| ProblemType::Sealed.name()),
     ))

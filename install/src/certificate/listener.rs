@@ -25,8 +25,6 @@ pub(crate) struct TlsListenerConfig {
     pub(crate) role: ServerRole,
     pub(crate) callers: CertificateRequirements,
     pub(crate) listen: SocketAddr,
-    /// The port in a proxy's public name.
-    public_port: Option<u16>,
     /// The chain and the key.
     pub(crate) files: [PathBuf; 2],
 }
@@ -52,7 +50,6 @@ impl TlsListenerConfig {
                         Some(config.public_authority.host()),
                     ),
                     listen: config.listen,
-                    public_port: Some(config.public_authority.port()),
                     files: [config.tls_cert, config.tls_key],
                 })
             }
@@ -71,7 +68,6 @@ impl TlsListenerConfig {
                     role,
                     callers: CertificateRequirements::for_public_server(&file, host),
                     listen: config.listen,
-                    public_port: None,
                     files: files.into(),
                 })
             }
@@ -81,7 +77,6 @@ impl TlsListenerConfig {
                     role,
                     callers: CertificateRequirements::for_console(&file, Some(config.url.host())),
                     listen: config.listen,
-                    public_port: None,
                     files: files.into(),
                 })
             }
@@ -120,8 +115,7 @@ impl TlsListenerConfig {
 
     /// The certificate that the listener presents in a handshake. `None` if it is not running.
     pub(crate) fn served_certificate(&self) -> Option<io::Result<ConfiguredCertificate>> {
-        let address =
-            listener_address(self.role, self.listen, self.public_port).unwrap_or(Ok(self.listen));
+        let address = listener_address(self.role, self.listen).unwrap_or(Ok(self.listen));
         let chain = fetch_served_chain(address.ok()?, self.host().unwrap_or("localhost"))?;
         Some(chain.map(|chain| self.callers.validate(&chain)))
     }

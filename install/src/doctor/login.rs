@@ -67,7 +67,7 @@ impl InstanceChecker<'_> {
             return;
         };
         if verifier.operator_socket.exists()
-            && let Some(why) = probe_error(ServerRole::Console, config.listen, None)
+            && let Some(why) = probe_error(ServerRole::Console, config.listen)
         {
             if self.is_disabled(ServerRole::Console) {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
@@ -167,7 +167,7 @@ impl InstanceChecker<'_> {
         );
         self.check_socket_unit(ServerRole::Portal, "listen", config.listen);
         if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
-            && let Some(why) = probe_error(ServerRole::Portal, config.listen, None)
+            && let Some(why) = probe_error(ServerRole::Portal, config.listen)
         {
             // Not even a guided command may go on, since it would invite people to a dead page.
             let level = verifier.map_or(self.outage_level, |_| FindingLevel::Fail);

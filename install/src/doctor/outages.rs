@@ -64,11 +64,7 @@ impl InstanceChecker<'_> {
             _ => self.outage_level,
         };
 
-        if let Some(why) = probe_error(
-            ServerRole::Proxy,
-            proxy.listen,
-            Some(proxy.public_authority.port()),
-        ) {
+        if let Some(why) = probe_error(ServerRole::Proxy, proxy.listen) {
             self.record_no_answer(level, ServerRole::Proxy, why);
         } else if authority.is_none()
             && let Some(monitor) = proxy.monitor_listen
@@ -186,17 +182,13 @@ impl InstanceChecker<'_> {
 }
 
 /// Why this listener does not answer. `None` if it answers, or if the doctor has no way to it.
-pub(super) fn probe_error(
-    role: ServerRole,
-    listen: SocketAddr,
-    public_port: Option<u16>,
-) -> Option<base::Error> {
+pub(super) fn probe_error(role: ServerRole, listen: SocketAddr) -> Option<base::Error> {
     // Only the listener's log knows which port it has picked.
     if listen.port() == 0 {
         return None;
     }
 
-    let address = ping::listener_address(role, listen, public_port)?;
+    let address = ping::listener_address(role, listen)?;
     address
         .and_then(|address| ping::probe_tcp(role, address))
         .err()

@@ -539,8 +539,8 @@ async function goOn(accepted) {
 
 // --- Enrolling
 
-/** Whether somebody who has had a device gets an invitation by email. A verifier of 0.5.0 does not say. */
-const mailsAgain = () => context.mail && context.mail_recovery !== false;
+/** Whether somebody who has had a device gets an invitation by email. */
+const mailsAgain = () => context.mail && context.mail_recovery;
 
 /** For somebody who has had a device. */
 const setUpAgain = (title = t('code.title'), how = t('code.how')) => showCodeForm(title, how, false);

@@ -5,7 +5,7 @@ import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCo
 
 /**
  * @typedef {{ code: string, application: string, needs?: string, isTerminal: boolean }} Screen A screen that this phone is about to sign in.
- * @typedef {{ stays: boolean, days?: number, scopes?: string[], roles?: boolean, apis?: { name: string, resource: string, scopes?: string[] }[] }} Powers A verifier of 0.4.0 sends only `stays`.
+ * @typedef {{ stays: boolean, days?: number, scopes?: string[], roles?: boolean, apis?: { name: string, resource: string, scopes?: string[] }[] }} Powers
  */
 
 const DIGITS = 6;

@@ -305,7 +305,7 @@ const IN_USE_DAYS: u64 = 30;
 /// A master key's last use in words, or why it is unknown. `None` if the key was idle for [`IN_USE_DAYS`].
 fn recent_use(report: &CustomerReport, key: KeyVersion, now: u64) -> Option<String> {
     let Some(last_issued) = &report.last_issued else {
-        return Some("cannot tell its last use: the authority runs an earlier release".to_owned());
+        return Some("cannot tell its last use".to_owned());
     };
     let recent = |time: Option<u64>| {
         time.filter(|time| now.saturating_sub(*time) <= IN_USE_DAYS * 86_400)
@@ -460,6 +460,6 @@ mod tests {
         let restored = r#","last_issued":{},"log_replaced":0"#;
         assert!(used(restored, 30).unwrap().starts_with("cannot tell"));
         assert_eq!(used(restored, 31), None);
-        assert!(used("", 31).unwrap().contains("an earlier release"));
+        assert_eq!(used("", 31).unwrap(), "cannot tell its last use");
     }
 }

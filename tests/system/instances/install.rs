@@ -126,13 +126,11 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         ("DTA_START_WITH", "docker compose up --detach"),
         ("DTA_PROXY_ADDRESS", published.as_str()),
     ];
-    for variables in [&compose[..1], &compose[..]] {
-        doctor_says(variables, 0, "is served");
-    }
+    doctor_says(&compose, 0, "is served");
 
     drop(proxy);
-    for known in 0..=compose.len() {
-        doctor_says(&compose[..known], 1, "FAIL service       no proxy answers");
+    for variables in [&[], &compose[..]] {
+        doctor_says(variables, 1, "FAIL service       no proxy answers");
     }
     run_line(root, "lock").ok();
     let printed = run_line(root, "doctor --root .").stdout;

@@ -56,10 +56,6 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     );
     assert_output_contains(east.findings("backup"), "holders; dta unlock east");
 
-    // Release 0.5.0 has left empty stamps.
-    east.sh(&format!(": >{FOLDER}/last-backup; : >{FOLDER}/last-copy"))
-        .ok();
-    assert_eq!(east.upkeep(), ["fail", "fail"]);
     east.sh(&format!(
         "dta unlock --share ../east-shares/*.share {}",
         east.holder()

@@ -204,12 +204,6 @@ async fn recall_at(client: &Client, dta: &str) -> Result<SplitRecallReply> {
         .await;
     let reply = reply.map_err(
         |error| match error.problem().map(|problem| problem.kind()) {
-            // An earlier release knows only the rounds.
-            Some(ProblemType::Malformed) => {
-                let shown = conflict(format!("D-TA {dta} runs an earlier release"));
-                failure::FailureDetails::from_call(&error)
-                    .attach(shown.remedy_is(MANUAL_FINISH_REMEDY))
-            }
             Some(ProblemType::Conflict) => {
                 let shown = refused(format!(
                     "D-TA {dta} does not serve its pinned threshold share"
