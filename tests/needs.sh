@@ -13,7 +13,7 @@ needs "a browser or Node.js" everything \
   'test(/^packages::/)' compat::logins::the_login_ compat::logins::the_group_ compat::what_the_packages_
 
 needs "PostgreSQL" everything \
-  '(package(sql) - test(only_parameters_) - test(an_address_is_whole) - test(tls::) - test(pipeline::))' \
+  '(package(sql) - test(only_parameters_) - test(an_address_is_whole) - test(tls::))' \
   '(package(login) & test(/postgres|a_new_disk|nine_round_trips|a_plan_for_empty_tables/) - test(store::postgres::))' \
   tests::concurrency::{a_database_that_cannot,a_new_era,of_the_verifiers,older_files,a_list_from_before} \
   '(test(logins::machines::) - test(a_password_in_the_configuration))' \

@@ -63,8 +63,6 @@ pub struct PostgresTraffic {
     pub transactions: usize,
     pub round_trips: usize,
     pub statements: usize,
-    /// How often the server was asked to send its answers, which takes a packet each time.
-    pub flushes: usize,
 }
 
 thread_local! {
@@ -83,12 +81,6 @@ impl PostgresTraffic {
     pub(crate) fn count_transaction() {
         let mut traffic = TRAFFIC.get();
         traffic.transactions += 1;
-        TRAFFIC.set(traffic);
-    }
-
-    pub(crate) fn count_flush() {
-        let mut traffic = TRAFFIC.get();
-        traffic.flushes += 1;
         TRAFFIC.set(traffic);
     }
 

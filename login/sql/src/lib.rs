@@ -9,7 +9,7 @@
 //!
 //! | optimisation | where |
 //! |---|---|
-//! | pipelining | `postgres/mod.rs`, `postgres/pipeline.rs` |
+//! | pipelining | `postgres/mod.rs` |
 //! | group commit | `postgres/group_commit.rs`, `sqlite/writer.rs` |
 //! | prepared statements | `postgres/statement.rs`, `connect` in `sqlite/mod.rs` |
 //! | settings once for each connection, and generic plans | `postgres/connection.rs` |

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::TransactionAccess::{Exclusive, Shared, Snapshot};
 use crate::TransactionEnd::{Commit, RollBack};
-use crate::harness::{PostgresTraffic, TestPgBouncer, TestPostgresCluster};
+use crate::harness::{TestPgBouncer, TestPostgresCluster};
 use crate::postgres::{ConnectionRoute, translate};
 use crate::{
     BackendSession, CommitObserver, Error, PostgresConnectOptions, PostgresDatabase, PostgresUrl,
@@ -254,34 +254,6 @@ fn a_queued_statement_that_fails_gives_its_own_error_and_leaves_the_connection_u
             assert_eq!(balance(&session), start + before + after);
         }
     }
-}
-
-#[test]
-fn the_server_answers_a_round_trip_at_once() {
-    let database = on_postgres(TestPostgresCluster::shared());
-    let session = database.session().unwrap();
-    let mut traffic = PostgresTraffic::default();
-    let add_twice = || {
-        session.run(ADD, Vec::new())?;
-        session.run(ADD, Vec::new())
-    };
-    traffic
-        .record(|| session.transaction(Shared, Commit, add_twice))
-        .unwrap();
-
-    assert_eq!((traffic.statements, traffic.flushes), (5, 1));
-    assert_eq!(balance(&session), 2);
-}
-
-#[test]
-fn a_value_that_is_larger_than_every_buffer_comes_back() {
-    on_both(|database| {
-        let values = [SqlValue::Bytes(Vec::from_iter(
-            (0..=250).cycle().take(1 << 20),
-        ))];
-        let echoed = row(&database.session().unwrap(), "SELECT ?1", &values).unwrap();
-        assert!(echoed == values);
-    });
 }
 
 #[test]

@@ -100,7 +100,6 @@ fn a_code_flow_takes_three_transactions_and_nine_round_trips() {
         transactions: 3,
         round_trips: 9,
         statements: 28,
-        flushes: 9,
     };
     assert_eq!(flow, expected);
 
@@ -115,7 +114,6 @@ fn a_code_flow_takes_three_transactions_and_nine_round_trips() {
     });
     assert!(code_from_redirect(&back.url()).is_some());
     assert_eq!((sign_on.transactions, sign_on.round_trips), (1, 3));
-    assert_eq!(sign_on.flushes, 3);
     for _ in 0..2 {
         let mut refresh = PostgresTraffic::default();
         tokens = decide(&fixture, &mut refresh, |login| {

@@ -7,24 +7,20 @@
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use dial::HostAddresses;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::timeout;
 use tokio_postgres::config::Host;
 use tokio_postgres::error::Severity;
 use tokio_postgres::types::Type;
-use tokio_postgres::{AsyncMessage, Client, Config, Connection, Error, NoTls};
+use tokio_postgres::{AsyncMessage, Client, Config, Error};
 
 use super::address::APPLICATION_NAME;
-use super::pipeline::{PipelineStream, PipelineTls};
 use super::statement::PreparedStatementCache;
 use super::tls::PostgresCertificateError;
 use super::{PostgresConnectOptions, RUNTIME};
@@ -157,6 +153,14 @@ impl PostgresConnection {
         });
         self.client.is_closed()
     }
+
+    /// The SQL that begins a transaction that writes. Behind a pooler, it repeats the settings.
+    pub(super) fn begin_statement(&self) -> String {
+        match self.route {
+            ConnectionRoute::Direct => "BEGIN".to_owned(),
+            _ => format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL")),
+        }
+    }
 }
 
 /// Connects to whichever of these addresses of `host` answers as a primary.
@@ -182,17 +186,18 @@ async fn connect(
     host: Config,
     warning: &Arc<Mutex<Option<String>>>,
 ) -> Result<OpenClient, HostConnectError> {
+    let noted = Arc::clone(warning);
     let opening = async {
-        let (client, task) = match (host.get_hosts(), host.get_ports()) {
-            ([Host::Unix(directory)], [port]) => {
-                let path = directory.join(format!(".s.PGSQL.{port}"));
-                connect_to_socket(&path, &host, warning).await?
+        let (client, mut stream) = host.connect(server.tls.clone()).await?;
+        let task = tokio::spawn(async move {
+            while let Some(Ok(message)) = std::future::poll_fn(|cx| stream.poll_message(cx)).await {
+                if let AsyncMessage::Notice(notice) = message
+                    && notice.parsed_severity() == Some(Severity::Warning)
+                {
+                    *lock(&noted) = Some(notice.message().to_owned());
+                }
             }
-            _ => {
-                let (client, connection) = host.connect(PipelineTls(server.tls.clone())).await?;
-                (client, spawn_driver(connection, warning))
-            }
-        };
+        });
 
         let route = ConnectionRoute::detect(&client).await?;
         if route == ConnectionRoute::Direct {
@@ -205,55 +210,9 @@ async fn connect(
         Ok((client, task, route))
     };
 
-    let opened = timeout(CONNECT_TIMEOUT, opening).await;
-    opened.unwrap_or(Err(HostConnectError::TimedOut))
-}
-
-/// Connects to a primary on a Unix socket. The driver could do that itself, but would leave no place for a
-/// [`PipelineStream`].
-async fn connect_to_socket(
-    path: &Path,
-    host: &Config,
-    warning: &Arc<Mutex<Option<String>>>,
-) -> Result<(Client, JoinHandle<()>), HostConnectError> {
-    let socket = UnixStream::connect(path).await;
-    let stream = PipelineStream::new(socket.map_err(HostConnectError::System)?);
-    let (client, connection) = host.connect_raw(stream, NoTls).await?;
-    let task = spawn_driver(connection, warning);
-
-    // `connect_raw` ignores `target_session_attrs`, and a standby must not hide the primary that is listed after it.
-    let read_only = client.query_typed_one("SHOW transaction_read_only", &[]);
-    if read_only.await?.try_get::<_, &str>(0)? == "on" {
-        let refusal = std::io::Error::other("database does not allow writes");
-        return Err(HostConnectError::System(refusal));
-    }
-    Ok((client, task))
-}
-
-/// Starts the task that drives a connection's socket, and that stores the server's last warning in `warning`.
-fn spawn_driver<S, T>(
-    mut connection: Connection<S, T>,
-    warning: &Arc<Mutex<Option<String>>>,
-) -> JoinHandle<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let warning = Arc::clone(warning);
-    tokio::spawn(async move {
-        while let Some(Ok(message)) = std::future::poll_fn(|cx| connection.poll_message(cx)).await {
-            if let AsyncMessage::Notice(notice) = message
-                && notice.parsed_severity() == Some(Severity::Warning)
-            {
-                *lock(&warning) = Some(notice.message().to_owned());
-            }
-        }
-    })
-}
-
-impl From<Error> for HostConnectError {
-    fn from(error: Error) -> Self {
-        Self::Refused(error)
+    match timeout(CONNECT_TIMEOUT, opening).await {
+        Ok(opened) => opened.map_err(HostConnectError::Refused),
+        Err(_) => Err(HostConnectError::TimedOut),
     }
 }
 
@@ -287,11 +246,6 @@ impl ConnectionRoute {
             false => Self::PlainPooler,
         })
     }
-}
-
-/// The SQL that begins a writing transaction behind a pooler, where no setting lasts.
-pub(super) fn begin_with_settings() -> String {
-    format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL"))
 }
 
 fn settings(set: &str) -> String {

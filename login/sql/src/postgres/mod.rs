@@ -1,8 +1,7 @@
 //! PostgreSQL, at READ COMMITTED and with advisory locks.
 //!
 //! Pipelining: a round trip costs more than most statements. So a session queues each statement whose answer it does
-//! not need yet, and sends the queue with the next query or with the commit. `pipeline.rs` has the server answer
-//! them together.
+//! not need yet, and sends the queue with the next query or with the commit.
 //!
 //! Gain: a transaction that makes one query takes two round trips. The optimisations of this folder were measured
 //! only together: they cut the server's work for a code flow by more than half.
@@ -13,7 +12,6 @@
 mod address;
 mod connection;
 mod group_commit;
-mod pipeline;
 mod pool;
 mod statement;
 mod tls;
@@ -32,7 +30,7 @@ use tokio_postgres::error::SqlState;
 
 pub use self::address::{PostgresConnectOptions, PostgresUrl};
 pub(crate) use self::connection::ConnectionRoute;
-use self::connection::{PostgresConnection, begin_with_settings};
+use self::connection::PostgresConnection;
 use self::group_commit::{GROUP_SIZE, GroupCommit};
 use self::pool::{PostgresPool, PrimaryConnector, error_message};
 #[cfg(test)]
@@ -178,17 +176,16 @@ impl PostgresSession<'_> {
         }));
 
         let done = work();
-        let mut failure = self.in_transaction(|open| open.failure.take()).flatten();
+        let failure = self.in_transaction(|open| open.failure.take()).flatten();
         if done.is_ok() && end == TransactionEnd::Commit && failure.is_none() {
-            failure = self.commit(access).err();
-            if failure.is_none() {
-                self.transaction.take();
-                self.is_clean.set(true);
-                return Ok(());
-            }
+            let committed = self.commit(access);
+            self.transaction.take();
+            self.is_clean
+                .set(matches!(committed, Ok(()) | Err(Error::Unmet(_))));
+            committed?;
+            return done;
         }
 
-        // A failed commit needs this too: if a queued statement fails, the server skips the `COMMIT` behind it.
         self.queued.take();
         let ended = match self.transaction.take().is_some_and(|open| open.is_begun) {
             true => self.run_script("ROLLBACK"),
@@ -204,16 +201,16 @@ impl PostgresSession<'_> {
     /// reports success with only a warning.
     fn commit(&self, access: TransactionAccess) -> Result<()> {
         if self.in_transaction(|open| open.is_asynchronous) == Some(true) {
-            self.enqueue("SET LOCAL synchronous_commit = off", Vec::new(), None)?;
+            let setting = QueuedStatement::Script("SET LOCAL synchronous_commit = off".to_owned());
+            self.queued.borrow_mut().push(setting);
         } else if access == TransactionAccess::Shared {
             self.database
                 .group_commit
                 .wait_for_group(self.database.pool.active_callers());
         }
 
-        let commit = self.statement("COMMIT", &[])?;
         lock(&self.connection().warning).take();
-        let committed = self.round_trip(ANSWER_TIMEOUT, commit.execute(self.client(), &[]));
+        let committed = self.round_trip(ANSWER_TIMEOUT, self.client().batch_execute("COMMIT"));
         committed.map_err(|error| match error {
             Error::Postgres(why) if why == NO_ANSWER => Error::Postgres(format!(
                 "{why} to a commit; is a standby of `synchronous_standby_names` connected?"
@@ -272,7 +269,11 @@ impl PostgresSession<'_> {
 
     pub(crate) fn count_changes(&self, sql: &str, values: &[SqlValue]) -> Result<u64> {
         let statement = self.statement(sql, values)?;
-        self.round_trip(self.time_limit(), statement.execute(self.client(), values))
+        self.round_trip(self.time_limit(), async {
+            let mut rows = pin!(statement.send(self.client(), values).await?);
+            while rows.try_next().await?.is_some() {}
+            Ok(rows.rows_affected().unwrap_or(0))
+        })
     }
 
     pub(crate) fn run_script(&self, sql: &str) -> Result<()> {
@@ -368,23 +369,16 @@ impl PostgresSession<'_> {
             Some(sql) => {
                 let values = Vec::from_iter(first_lock);
                 let entry = QueuedStatement::Statement(self.statement(sql, &values)?, values, None);
-                vec![self.begin_statement()?, entry]
+                vec![
+                    QueuedStatement::Script(self.connection().begin_statement()),
+                    entry,
+                ]
             }
         };
 
         self.in_transaction(|open| open.is_begun = true);
         all.append(&mut self.queued.borrow_mut());
         Ok(all)
-    }
-
-    /// Begins a transaction that writes. A script cannot share the pipeline's `Sync`, so only a pooler gets one.
-    fn begin_statement(&self) -> Result<QueuedStatement> {
-        Ok(match self.connection().route {
-            ConnectionRoute::Direct => {
-                QueuedStatement::Statement(self.statement("BEGIN", &[])?, Vec::new(), None)
-            }
-            _ => QueuedStatement::Script(begin_with_settings()),
-        })
     }
 
     /// Sends the queued statements and `last`, and only then reads their answers.
@@ -503,8 +497,12 @@ impl QueuedStatement {
                 .await
                 .map_err(|error| (error, None)),
             Self::Statement(statement, values, what) => {
-                let changed = statement.execute(client, values).await;
-                changed.map(drop).map_err(|error| (error, *what))
+                let done = async {
+                    let mut rows = pin!(statement.send(client, values).await?);
+                    while rows.try_next().await?.is_some() {}
+                    Ok(())
+                };
+                done.await.map_err(|error| (error, *what))
             }
         }
     }

@@ -9,9 +9,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt::Write;
-use std::pin::pin;
 
-use futures_util::TryStreamExt;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Row, RowStream};
 
@@ -69,13 +67,6 @@ impl PostgresStatement {
             Some(one) if values.iter().zip(one.params()).all(fits) => Self::Prepared(one),
             _ => Self::Text(translate(sql)),
         }
-    }
-
-    /// Like [`Self::send`], but waits for the statement's end, and returns how many rows it changed.
-    pub(super) async fn execute(&self, client: &Client, values: &[SqlValue]) -> Result<u64, Error> {
-        let mut rows = pin!(self.send(client, values).await?);
-        while rows.try_next().await?.is_some() {}
-        Ok(rows.rows_affected().unwrap_or(0))
     }
 
     /// The first poll of this future sends the statement.
