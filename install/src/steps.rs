@@ -15,7 +15,7 @@ use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
 use operator_protocol::armour::MAX_ARMOUR_LEN;
 
-use crate::doctor::{self, DoctorFinding, DoctorTopic, FindingLevel};
+use crate::doctor::{self, DoctorFinding, FindingLevel, GuidedResponse};
 
 /// Where systemd does not run the services, this variable may say how they are started.
 pub(crate) const START_WITH_VARIABLE: &str = "DTA_START_WITH";
@@ -144,22 +144,10 @@ pub(crate) fn read_armoured<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Re
 /// Shows the doctor's findings of these levels, and fails if a check has failed.
 pub(crate) fn run_doctor(instance: &Instance, levels: &[FindingLevel]) -> Result {
     let mut findings = doctor::examine(instance);
-    // The command's last screen lists what to keep.
-    findings.retain(|finding| finding.topic != DoctorTopic::Kept);
-
-    // An outdated backup keeps no instance from starting, and a later step may be the one that renews it. An alarm is
-    // answered by new keys, which come after the restore. So does the rest of an unfinished change of keys. Permits
-    // come by themselves once the D-TAs serve the login service again.
+    findings.retain(|finding| finding.topic.guided_response() != GuidedResponse::Omit);
     for finding in &mut findings {
         if finding.level == FindingLevel::Fail
-            && matches!(
-                finding.topic,
-                DoctorTopic::Backup
-                    | DoctorTopic::Copy
-                    | DoctorTopic::Permits
-                    | DoctorTopic::Logs
-                    | DoctorTopic::Keys
-            )
+            && finding.topic.guided_response() == GuidedResponse::Warn
         {
             finding.level = FindingLevel::Warn;
         }

@@ -10,6 +10,7 @@ use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic, dura
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
 use login_server::verifier::{self, LoadedVerifierConfig, VerifierStatus, database, status_text};
 
+use super::files::FREE_SPACE_REMEDY;
 use super::outages::probe_error;
 use super::{DoctorTopic, FindingLevel, InstanceChecker};
 use crate::certificate::{TlsListenerConfig, is_trusted};
@@ -258,7 +259,7 @@ impl InstanceChecker<'_> {
             &config.state_dir,
             100,
             0o077,
-            super::FREE_SPACE_REMEDY,
+            FREE_SPACE_REMEDY,
         );
 
         if self.directory.join(key_set::OLD_KEYS_FILE).exists() {

@@ -1,0 +1,161 @@
+//! Runs the checks of one instance, and collects their findings.
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use base::Result;
+use base::error::error_chain;
+use cli_support::{Instance, ServerRole};
+
+use super::{DoctorFinding, DoctorTopic, FindingLevel, remedies};
+
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs every check of one instance for a guided command, and prints nothing. An outage is only a warning here, because
+/// the command may be about to end it.
+pub(crate) fn examine(instance: &Instance) -> Vec<DoctorFinding> {
+    check_instance(instance, FindingLevel::Warn)
+}
+
+pub(super) fn check_instance(
+    instance: &Instance,
+    outage_level: FindingLevel,
+) -> Vec<DoctorFinding> {
+    InstanceChecker::collect_findings(
+        Some(instance),
+        instance.name.clone(),
+        instance.config_dir(),
+        outage_level,
+    )
+}
+
+/// Runs the checks of one directory of configuration files, and collects their findings.
+pub(super) struct InstanceChecker<'a> {
+    /// `None` for a directory that the operator has named by its path.
+    pub(super) installed: Option<&'a Instance>,
+    pub(super) name: String,
+    pub(super) directory: PathBuf,
+    /// The level of a failed unit, and of a service that does not serve.
+    pub(super) outage_level: FindingLevel,
+    pub(super) findings: Vec<DoctorFinding>,
+}
+
+impl InstanceChecker<'_> {
+    pub(super) fn collect_findings(
+        installed: Option<&Instance>,
+        name: String,
+        directory: PathBuf,
+        outage_level: FindingLevel,
+    ) -> Vec<DoctorFinding> {
+        let mut checker = InstanceChecker {
+            installed,
+            name,
+            directory,
+            outage_level,
+            findings: Vec::new(),
+        };
+        checker.run();
+        checker.findings
+    }
+
+    fn run(&mut self) {
+        let dta = self.read_dta_configs();
+        self.check_login_service();
+
+        if self.findings.is_empty() {
+            return self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Configuration,
+                "no configuration files here",
+                "name the directory that holds authority.toml",
+            );
+        }
+
+        if self.is_being_restored() {
+            self.record(
+                FindingLevel::Next,
+                DoctorTopic::Restore,
+                "a restore is unfinished",
+                "run the same `dta restore` again",
+            );
+        }
+
+        self.check_failed_units();
+        self.check_outbound_proxy();
+        self.check_clock();
+        self.check_dta(dta);
+    }
+
+    /// Reads and checks a role's configuration, if it exists. A host need not have all three roles.
+    pub(super) fn read_config<T>(
+        &mut self,
+        role: ServerRole,
+        read: impl FnOnce(&Path) -> Result<T>,
+    ) -> Option<T> {
+        let path =
+            Some(self.directory.join(role.config_file_name())).filter(|path| path.exists())?;
+        let config = self.ok_or_record(DoctorTopic::Configuration, read(&path));
+        if config.is_some() {
+            self.record_ok(DoctorTopic::Configuration, path.display());
+            self.check_readable(role, &path);
+        }
+
+        self.check_relative_paths(role, &path);
+        config
+    }
+
+    pub(super) fn is_being_restored(&self) -> bool {
+        let instance = self.instance();
+        with_timeout(move || instance.as_ref().is_some_and(crate::restore::is_unfinished))
+            == Some(true)
+    }
+
+    pub(super) fn ok_or_record<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {
+        outcome
+            .inspect_err(|error| {
+                self.record(
+                    FindingLevel::Fail,
+                    topic,
+                    error_chain(&error),
+                    error
+                        .remedy()
+                        .unwrap_or("see docs/reference/operations/troubleshooting.md"),
+                )
+            })
+            .ok()
+    }
+
+    pub(super) fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {
+        self.record(FindingLevel::Ok, topic, what, "");
+    }
+
+    pub(super) fn record(
+        &mut self,
+        level: FindingLevel,
+        topic: DoctorTopic,
+        what: impl ToString,
+        remedy: impl ToString,
+    ) {
+        let remedy = (level != FindingLevel::Ok).then(|| match self.instance() {
+            Some(instance) => remedies::with_instance_name(&instance, &remedy.to_string()),
+            None => remedy.to_string(),
+        });
+        self.findings.push(DoctorFinding {
+            dta: self.name.clone(),
+            level,
+            topic,
+            what: what.to_string(),
+            remedy,
+        });
+    }
+}
+
+/// Runs a probe that may hang, such as a read from a dead disk. On a timeout, the thread stays behind.
+pub(super) fn with_timeout<T: Send + 'static>(
+    probe: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (done, outcome) = mpsc::channel();
+    std::thread::spawn(move || done.send(probe()).is_ok());
+    outcome.recv_timeout(DISK_TIMEOUT).ok()
+}

@@ -1,0 +1,361 @@
+//! The `dta doctor` checks for a D-TA.
+
+use std::path::Path;
+
+use base::time::unix_seconds;
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::settings::is_same_socket;
+use cli_support::{InstanceKind, ServerRole};
+use operator_protocol::operator::{NotIssuingReason, StatusReport};
+use rustix::process::Resource;
+use server_support::config::load;
+use server_support::proxy_link::clock_warning;
+
+use super::files::FREE_SPACE_REMEDY;
+use super::{
+    DoctorTopic, FindingLevel, InstanceChecker, hsms, outages, recoverability, with_timeout,
+};
+
+const ARCHIVE_REMEDY: &str = "free space there; `dta audit archive --out DIR --remove` moves old log shards to DIR, on another disk";
+
+/// The configuration of each role that this machine has, if it is valid.
+pub(super) struct DtaConfigs {
+    hsm: Option<hsm::Config>,
+    authority: Option<authority::Config>,
+    proxy: Option<proxy::Config>,
+}
+
+impl InstanceChecker<'_> {
+    pub(super) fn read_dta_configs(&mut self) -> DtaConfigs {
+        let hsm = self.read_config(ServerRole::Hsm, |path| {
+            hsm::Config::read(path).map_err(base::Error::from)
+        });
+        let authority = self.read_config(ServerRole::Authority, |path| {
+            Ok(load::<authority::Config>(path)?)
+        });
+        let proxy = self.read_config(ServerRole::Proxy, proxy::Config::read);
+        DtaConfigs {
+            hsm,
+            authority,
+            proxy,
+        }
+    }
+
+    pub(super) fn check_dta(&mut self, configs: DtaConfigs) {
+        let DtaConfigs {
+            hsm,
+            authority,
+            proxy,
+        } = configs;
+        let hsm = hsm.filter(|_| !self.uses_another_hsm_config());
+
+        if let Some(authority) = &authority {
+            self.check_configs_agree(hsm.as_ref(), authority, proxy.as_ref());
+        }
+        if let Some(hsm) = &hsm {
+            self.check_hsm(hsm);
+        }
+        if let Some(proxy) = &proxy {
+            self.check_proxy_settings(proxy);
+        }
+        if let Some(authority) = &authority {
+            self.check_authority(authority, proxy.as_ref());
+            self.check_recoverability();
+        }
+        if let Some(proxy) = &proxy {
+            self.check_proxy_answers(proxy, authority.as_ref());
+            self.check_degraded(
+                ServerRole::Proxy,
+                proxy.monitor_listen,
+                proxy.monitor_callers.as_deref(),
+            );
+        }
+    }
+
+    fn check_configs_agree(
+        &mut self,
+        hsm: Option<&hsm::Config>,
+        authority: &authority::Config,
+        proxy: Option<&proxy::Config>,
+    ) {
+        let differ = |one: &Path, other: &Path| !is_same_socket(one, other);
+
+        let mut sockets = authority
+            .other_hsm_sockets
+            .iter()
+            .chain([&authority.hsm_socket]);
+        let local = proxy.and_then(|proxy| proxy.authority_socket.as_ref());
+        for (differs, theirs, ours) in [
+            (
+                hsm.is_some_and(|hsm| sockets.all(|socket| differ(socket, &hsm.socket))),
+                "`socket` in hsm.toml",
+                "hsm_socket",
+            ),
+            (
+                local.is_some_and(|socket| differ(socket, &authority.proxy_socket)),
+                "`authority_socket` in proxy.toml",
+                "proxy_socket",
+            ),
+            (
+                proxy.is_some_and(|proxy| proxy.public_authority != authority.public_authority),
+                "`public_authority` in proxy.toml",
+                "public_authority",
+            ),
+        ] {
+            if differs {
+                self.record(
+                    FindingLevel::Fail,
+                    DoctorTopic::Configuration,
+                    format!("{theirs} does not match `{ours}` in authority.toml"),
+                    "set both to the same value",
+                );
+            }
+        }
+
+        for (role, allowed, key) in [
+            (
+                ServerRole::Authority,
+                hsm.map(|hsm| &hsm.allow_users),
+                "`allow_users` in hsm.toml",
+            ),
+            (
+                ServerRole::Proxy,
+                local.map(|_| &authority.proxy_users),
+                "`proxy_users` in authority.toml",
+            ),
+        ] {
+            if let (Some(user), Some(allowed)) = (self.user(role), allowed)
+                && allowed.iter().all(|one| one.uid != user.uid)
+            {
+                self.record(
+                    FindingLevel::Fail,
+                    DoctorTopic::Permissions,
+                    format!("{key} does not include {}", user.name),
+                    "add that user",
+                );
+            }
+        }
+    }
+
+    fn check_proxy_settings(&mut self, proxy: &proxy::Config) {
+        self.check_public_certificate(ServerRole::Proxy);
+        self.check_link_certificates(proxy::link_certificates(proxy));
+
+        let link = [
+            &proxy.authority_cert,
+            &proxy.authority_key,
+            &proxy.authority_ca,
+        ]
+        .into_iter()
+        .flatten();
+        proxy
+            .authority_key
+            .iter()
+            .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
+        for path in link {
+            self.check_readable(ServerRole::Proxy, path);
+        }
+
+        self.check_limit(
+            ServerRole::Proxy,
+            "LimitNOFILE",
+            Resource::Nofile,
+            proxy.needed_files(),
+        );
+        self.check_socket_unit(ServerRole::Proxy, "listen", proxy.listen);
+    }
+
+    fn check_authority(&mut self, config: &authority::Config, proxy: Option<&proxy::Config>) {
+        self.check_link_certificates(authority::certificates(config));
+        config
+            .proxy_tls_key
+            .iter()
+            .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
+        for path in [
+            &config.proxy_tls_cert,
+            &config.proxy_tls_key,
+            &config.proxy_ca,
+        ]
+        .into_iter()
+        .flatten()
+        {
+            self.check_readable(ServerRole::Authority, path);
+        }
+
+        self.check_limit(
+            ServerRole::Authority,
+            "LimitNOFILE",
+            Resource::Nofile,
+            authority::NEEDED_FILES,
+        );
+        self.check_limit(
+            ServerRole::Authority,
+            "LimitMEMLOCK",
+            Resource::Memlock,
+            4 << 20,
+        );
+        if let Some(address) = config.monitor_listen {
+            self.check_socket_unit(ServerRole::Authority, "monitor_listen", address.get());
+        }
+
+        let state = self.check_data_directory(
+            ServerRole::Authority,
+            &config.state_dir,
+            1_024,
+            0o077,
+            ARCHIVE_REMEDY,
+        );
+        let anchor = self.check_data_directory(
+            ServerRole::Authority,
+            &config.anchor_dir,
+            1,
+            0o002,
+            FREE_SPACE_REMEDY,
+        );
+        if state.is_some() && state == anchor {
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Disk,
+                "`anchor_dir` and `state_dir` share a disk",
+                "mount another disk there, so that one snapshot cannot roll back both",
+            );
+        }
+
+        hsms::refresh_tokens(config);
+        let socket = OperatorSocketArgs::from_path(config.operator_socket.clone());
+        match socket.status() {
+            Ok(status) => {
+                self.check_running_authority(config, &status);
+                self.check_program(&status);
+                match self.instance() {
+                    Some(instance) => self.check_backup_folder(&instance, InstanceKind::Dta),
+                    None => self.check_last_backup(&status),
+                }
+
+                if let Ok(chain) = manifest_chain(&socket) {
+                    if let Some(instance) = self.instance() {
+                        self.check_installed_vkey(&instance, &chain);
+                    }
+                    self.check_unlock_set(&chain);
+                }
+                self.check_monitoring(config.monitor_listen.map(|address| address.get()), proxy);
+            }
+            Err(error) if config.operator_socket.exists() => {
+                drop(self.ok_or_record::<StatusReport>(DoctorTopic::Service, Err(error)))
+            }
+            Err(_) if self.is_being_restored() => {}
+            Err(_) => self.check_stopped_authority(config),
+        }
+    }
+
+    fn check_stopped_authority(&mut self, config: &authority::Config) {
+        if self.check_start_blocked(config) {
+            return;
+        }
+
+        let name = self.name.clone();
+        let database = config.state_dir.join("state.db");
+        if matches!(with_timeout(move || database.try_exists()), Some(Ok(false))) {
+            let remedy = match self.instance() {
+                Some(instance) => format!("dta init {name}{}", instance.root_flag()),
+                None => "follow docs/guide/dta/install.md".to_owned(),
+            };
+            return self.record(
+                FindingLevel::Next,
+                DoctorTopic::Ceremony,
+                "the D-TA is not initialised yet",
+                remedy,
+            );
+        }
+
+        let start = match self.user(ServerRole::Authority) {
+            Some(_) => format!("systemctl enable --now dta@{name}.target"),
+            None => self.manual_start_hint("hsm, authority and proxy"),
+        };
+        self.record(
+            self.level_when_down(outages::was_unlocked(config)),
+            DoctorTopic::Service,
+            "the authority is not running; backups are checked later",
+            start,
+        );
+    }
+
+    fn check_running_authority(&mut self, config: &authority::Config, status: &StatusReport) {
+        match status.not_issuing_reason() {
+            None => self.record_ok(DoctorTopic::Service, "the D-TA is issuing"),
+            Some(one) => self.record(
+                if one == NotIssuingReason::Sealed {
+                    self.level_when_down(outages::was_unlocked(config))
+                } else {
+                    FindingLevel::Fail
+                },
+                DoctorTopic::Service,
+                one.description(),
+                format!("{}{}", one.remedy(), status.practice_restore_caveat()),
+            ),
+        }
+
+        self.check_authority_hsms(status);
+        self.record_degraded(&status.degraded);
+        if let Some(ahead) = status.clock_difference {
+            self.record(
+                FindingLevel::Fail,
+                DoctorTopic::Clock,
+                clock_warning(ahead),
+                "correct the clock, then run `dta clock confirm`",
+            );
+        }
+
+        for drill in status.drills.iter().filter(|drill| drill.overdue) {
+            self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Backup,
+                format!("the {}'s drill is overdue", drill.set_name()),
+                recoverability::drill_remedy(drill),
+            );
+        }
+    }
+
+    /// Whether the authority runs `dta-authority` from beside this program, or else this program.
+    fn check_program(&mut self, status: &StatusReport) {
+        let Ok(own) = std::env::current_exe() else {
+            return;
+        };
+
+        let is_running = |path: &Path| {
+            authority::sha256_of(path).is_ok_and(|hash| status.binary == Some(base::Hex(hash)))
+        };
+        if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
+            return self.record_ok(
+                DoctorTopic::Program,
+                "the authority runs the installed program, so no restart is needed",
+            );
+        }
+
+        self.record(
+            FindingLevel::Warn,
+            DoctorTopic::Program,
+            "the running authority differs from the installed program",
+            "restart the authority when enough holders are available to unlock it (docs/guide/operations/upgrade.md)",
+        );
+    }
+
+    /// Checks the age of the last backup of a D-TA that has no backup folder.
+    fn check_last_backup(&mut self, status: &StatusReport) {
+        match status
+            .last_backup
+            .map(|time| unix_seconds().saturating_sub(time) / 3_600)
+        {
+            Some(hours @ ..48) => self.record_ok(
+                DoctorTopic::Backup,
+                format!("the last backup is {hours} h old"),
+            ),
+            _ => self.record(
+                FindingLevel::Warn,
+                DoctorTopic::Backup,
+                "no backup was created in the last two days",
+                "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
+            ),
+        }
+    }
+}
