@@ -213,11 +213,15 @@ impl InstanceChecker<'_> {
             FREE_SPACE_REMEDY,
         );
         if state.is_some() && state == anchor {
+            let step = match self.is_in_containers() {
+                true => "put the volume `anchor` on another disk",
+                false => "mount another disk there",
+            };
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Disk,
                 "`anchor_dir` and `state_dir` share a disk",
-                "mount another disk there, so that one snapshot cannot roll back both",
+                format!("{step}, so that one snapshot cannot roll back both"),
             );
         }
 
@@ -354,7 +358,10 @@ impl InstanceChecker<'_> {
                 FindingLevel::Warn,
                 DoctorTopic::Backup,
                 "no backup was created in the last two days",
-                "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
+                format!(
+                    "run `dta backup --out FILE`, and {}",
+                    self.backup_schedule_hint()
+                ),
             ),
         }
     }

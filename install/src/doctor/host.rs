@@ -29,12 +29,11 @@ impl InstanceChecker<'_> {
             _ => "cannot tell whether NTP synchronises it",
         };
 
-        self.record(
-            FindingLevel::Warn,
-            DoctorTopic::Clock,
-            what,
-            "run systemd-timesyncd or chrony: a 5-second lag fails every request",
-        );
+        let remedy = match self.is_in_containers() {
+            true => "check with `timedatectl` on the host: a 5-second lag fails every request",
+            false => "run systemd-timesyncd or chrony: a 5-second lag fails every request",
+        };
+        self.record(FindingLevel::Warn, DoctorTopic::Clock, what, remedy);
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.
@@ -50,12 +49,17 @@ impl InstanceChecker<'_> {
             .pop()
             .and_then(|value| systemd_units::parse_limit(&value));
 
+        let place = match self.is_in_containers() {
+            true => "with `ulimits` in compose.yaml",
+            false => "in its unit or with ulimit",
+        };
+
         match set.or(getrlimit(resource).maximum) {
             Some(limit) if limit < needed => self.record(
                 FindingLevel::Warn,
                 DoctorTopic::Limits,
                 format!("{key} of the {role} is {limit}"),
-                format!("raise it to {needed} or more, in its unit or with ulimit"),
+                format!("raise it to {needed} or more, {place}"),
             ),
             _ => self.record_ok(
                 DoctorTopic::Limits,
@@ -88,13 +92,21 @@ impl InstanceChecker<'_> {
                 what,
                 format!("change `{key}`, or change ListenStream with `systemctl edit {unit}`"),
             );
-        } else if role == ServerRole::Proxy {
+        } else if role == ServerRole::Proxy && !self.is_in_containers() {
             self.record(
                 FindingLevel::Warn,
                 DoctorTopic::SocketUnit,
                 "there is no socket unit, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
             );
+        }
+    }
+
+    /// Where the operator finds out why no backup is made at night.
+    pub(super) fn backup_schedule_hint(&self) -> &'static str {
+        match self.is_in_containers() {
+            true => "have the host do so every night (docs/guide/operations/containers.md)",
+            false => "see `systemctl list-timers 'dta-*'`",
         }
     }
 

@@ -59,13 +59,25 @@ impl InstanceChecker<'_> {
             );
         }
 
-        let (level, what, remedy) = folder.backup_finding(instance, kind);
+        let (level, what, remedy) =
+            folder.backup_finding(instance, kind, self.backup_schedule_hint());
         self.record(level, DoctorTopic::Backup, what, remedy);
         if let Some((level, what, remedy)) = folder.dta_backup_len.and_then(size_finding) {
             self.record(level, DoctorTopic::Backup, what, remedy);
         }
-        let (level, what, remedy) = folder.off_site_finding(instance, kind);
-        self.record(level, DoctorTopic::Copy, what, remedy);
+        if off_site::is_set_up(instance, kind) {
+            let (level, what, remedy) = folder.off_site_finding(instance, kind);
+            self.record(level, DoctorTopic::Copy, what, remedy);
+        } else {
+            let remedy = match self.is_in_containers() {
+                true => "have the host copy the volume `backups` off this machine every night, and then run \
+                         `dta backup copied` (docs/guide/operations/containers.md)"
+                    .to_owned(),
+                false => off_site::setup_remedy(instance),
+            };
+            let what = "no off-site backup is configured";
+            self.record(FindingLevel::Next, DoctorTopic::Copy, what, remedy);
+        }
 
         if let Some(flaw) = program_flaw(instance) {
             let what = format!("{} {flaw}", instance.etc(OFFSITE_BACKUP_COMMAND).display());
@@ -156,7 +168,14 @@ impl InstanceChecker<'_> {
         address: Option<SocketAddr>,
         proxy: Option<&proxy::Config>,
     ) {
-        const GUIDE: &str = "have Prometheus scrape the metrics, with the alerts in /usr/share/dta (docs/guide/operations/monitoring.md)";
+        let remedy = match self.is_in_containers() {
+            true => {
+                "publish the monitoring port, and have Prometheus scrape the metrics (docs/guide/operations/containers.md)"
+            }
+            false => {
+                "have Prometheus scrape the metrics, with the alerts in /usr/share/dta (docs/guide/operations/monitoring.md)"
+            }
+        };
         let Some(address) = address else {
             return self.record(
                 FindingLevel::Next,
@@ -182,7 +201,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Next,
                 DoctorTopic::Monitoring,
                 format!("nothing scrapes {target}"),
-                GUIDE,
+                remedy,
             ),
         }
     }
@@ -221,7 +240,12 @@ impl BackupFolderStatus {
         }
     }
 
-    fn backup_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
+    fn backup_finding(
+        &self,
+        instance: &Instance,
+        kind: InstanceKind,
+        schedule_hint: &str,
+    ) -> BackupFinding {
         if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
             let what = "the backups do not include the login service's secrets, and cannot be restored without them";
             return (
@@ -258,7 +282,7 @@ impl BackupFolderStatus {
                 format!("the nightly job cannot write to {shown}"),
             ),
             Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => {
-                remedy = format!("run `{remedy}`, and see `systemctl list-timers 'dta-*'`");
+                remedy = format!("run `{remedy}`, and {schedule_hint}");
                 (
                     FindingLevel::Warn,
                     format!("the last backup is {hours} h old"),
@@ -274,15 +298,6 @@ impl BackupFolderStatus {
     }
 
     fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
-        if !off_site::is_set_up(instance, kind) {
-            let what = "no off-site backup is configured";
-            return (
-                FindingLevel::Next,
-                what.to_owned(),
-                off_site::setup_remedy(instance),
-            );
-        }
-
         // The stamp shows only that the destination had the backup once.
         if self.last_copy.is_some()
             && let Err(error) = off_site::verify_recorded_copy(instance, kind, DISK_TIMEOUT)

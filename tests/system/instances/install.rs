@@ -127,6 +127,22 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         ("DTA_PROXY_ADDRESS", published.as_str()),
     ];
     doctor_says(&compose, 0, "is served");
+    let remedies = |variables: &[(&str, &str)]| {
+        let mut doctor = command(root, "doctor --root .");
+        CommandOutput::from(doctor.envs(variables.iter().copied()).output().unwrap()).stdout
+    };
+    let (on_a_host, in_containers) = (remedies(&compose[1..]), remedies(&compose));
+    for (for_a_host, for_containers) in [
+        ("install the package", "docs/guide/operations/containers.md"),
+        ("--copy-to DIR", "copy the volume `backups`"),
+        ("mount another disk there", "put the volume `anchor`"),
+    ] {
+        assert!(on_a_host.contains(for_a_host), "{on_a_host}");
+        assert!(
+            in_containers.contains(for_containers) && !in_containers.contains(for_a_host),
+            "{in_containers}"
+        );
+    }
 
     drop(proxy);
     for variables in [&[], &compose[..]] {
