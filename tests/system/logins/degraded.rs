@@ -173,6 +173,88 @@ fn check_portal_and_console(instance: &mut LoginInstance) {
 }
 
 #[test]
+fn the_status_the_doctor_and_the_console_show_the_same_faults() {
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(false)
+        .running();
+    let (_console, url) = start_console(&mut instance);
+    instance.add_enrolled_user("hana");
+    wait_for("a permit", || {
+        instance.json("status")["covered_until"].as_u64() > Some(base::time::unix_seconds())
+    });
+
+    assert_ne!(instance.run("user import no-such-list.csv").code, 0);
+    instance.dtas[1].operator("lock").ok();
+    instance.configure("verifier", "log_events = true");
+    let share = instance.path(ETC).join("server-share");
+    fs::set_permissions(&share, fs::Permissions::from_mode(0o660)).unwrap();
+
+    // In the status, a fault is a line that a remedy follows.
+    let status = instance.run("status").ok();
+    let lines = Vec::from_iter(status.lines().map(|line| &line["degraded  ".len()..]));
+    let faults = lines.windows(2).filter(|pair| pair[1].starts_with("try: "));
+    let faults = Vec::from_iter(faults.map(|pair| pair[0]));
+    let expected = [
+        "sign-ins then fail",
+        "two: not serving, so nobody can enrol: is locked",
+        "no-such-list.csv",
+        "server-share contains a secret",
+        "until a reload: log_events",
+    ];
+    assert_eq!(faults.len(), expected.len(), "{status}");
+
+    let page = instance
+        .run(&format!(
+            "device login --device hana.device --pin-file pin --at {url}/"
+        ))
+        .ok();
+    let (_, list) = page.split_once("<h2>Health</h2>").unwrap();
+    let (list, _) = list.split_once("</ul>").unwrap();
+    let badges = list.split("<span class=\"badge notice\">").skip(1);
+    let summaries = Vec::from_iter(badges.map(|rest| rest.split_once('<').unwrap().0));
+    assert_eq!(summaries.len(), expected.len(), "{list}");
+    assert!(
+        !list.contains("badge bad") && !list.contains(ETC) && !list.contains(".csv"),
+        "{list}"
+    );
+
+    let doctor = instance.json("doctor --root .");
+    for ((fault, words), summary) in faults.into_iter().zip(expected).zip(summaries) {
+        assert_contains(fault, words);
+        assert_contains(fault, summary);
+        let findings = doctor["findings"].as_array().unwrap().iter();
+        let same = findings.filter(|finding| fault.ends_with(finding["what"].as_str().unwrap()));
+        let levels = Vec::from_iter(same.map(|finding| finding["level"].clone()));
+        assert_eq!(levels, ["warn"], "{fault}: {doctor:#}");
+    }
+}
+
+/// Starts a console for the group `staff`, and returns it with its address.
+pub(super) fn start_console(instance: &mut LoginInstance) -> (ServerProcess, String) {
+    let port = free_port();
+    let url = format!("http://localhost:{port}");
+    instance.add_app(&format!("console --public --redirect {url}/"));
+    instance.configure("verifier", "help_desk = { group = 'staff' }");
+    instance.start_verifier();
+
+    let file = format!("{ETC}/console.toml");
+    let socket = instance.path("run/dta-login/login/console.sock");
+    instance.write(
+        &file,
+        &format!(
+            "listen = '127.0.0.1:{port}'\nurl = '{url}'\nissuer = '{}'\nca_file = 'ca.pem'\nverifier_socket = {socket:?}",
+            instance.issuer
+        ),
+    );
+    let command = instance.command(dta(), &format!("console --config {file}"));
+    let mut console = ServerProcess::start(command, &instance.path("console.log"));
+    console.wait_until("listening", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    (console, url)
+}
+
+#[test]
 fn failing_commands_and_skipped_revocation_lists_are_conditions() {
     let mut instance = LoginInstance::prepare("https")
         .with_postgres(false)
