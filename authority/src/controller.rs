@@ -14,8 +14,8 @@ use base::error::error_chain;
 use base::sync::lock;
 use base::time::unix_seconds;
 use operator_protocol::operator::{
-    AuthorityCondition, ClockConfirmReply, ManifestChainReply, NotIssuingReason, OperatorOp,
-    OperatorReplyBody, StatusReport,
+    AuthorityCondition, ClockConfirmReply, ManifestChainReply, NotIssuingReason, OperationEffect,
+    OperationPrecondition, OperatorOp, OperatorReplyBody, PermittedCaller, StatusReport,
 };
 use quorum::Timestamp;
 use server_support::proxy_link::{RegistrySnapshot, SnapshotSigningKey};
@@ -110,6 +110,25 @@ pub(crate) struct ControllerState {
     pub(crate) splits: BTreeMap<CustomerId, split::PendingSplit>,
 }
 
+impl ControllerState {
+    /// Checks what a precondition demands beyond the state's files.
+    fn ensure_ready_for(&mut self, precondition: OperationPrecondition) -> Result<(), Problem> {
+        let could_end_change = match precondition {
+            OperationPrecondition::None | OperationPrecondition::FilesInPlace => return Ok(()),
+            OperationPrecondition::Unlocked => false,
+            OperationPrecondition::ChangeStep => self.change.is_none(),
+            OperationPrecondition::ChangeAbort => true,
+        };
+
+        // An abort, or the answer that no change is open, makes holders destroy their new shares. Those are the only
+        // valid ones if a commit that reported a failure still takes effect.
+        if could_end_change && self.state.is_in_doubt() {
+            self.ensure_manifest_settled()?;
+        }
+        self.phase.ensure_unlocked().map(drop)
+    }
+}
+
 impl Controller {
     /// A controller for a sealed authority. `recovered` has the changes that are not logged yet.
     pub(crate) fn new(
@@ -155,28 +174,25 @@ impl Controller {
         op: OperatorOp,
         operator: OperatorIdentity,
     ) -> Result<OperatorReplyBody, Problem> {
-        let waits_for_proxies = matches!(
-            op,
-            OperatorOp::CustomerAdd { .. }
-                | OperatorOp::CustomerSuspend { .. }
-                | OperatorOp::CustomerResume { .. }
-                | OperatorOp::PolicySet { .. }
-                | OperatorOp::KeyAdd { .. }
-                | OperatorOp::KeyRevoke { .. }
-        );
+        let rules = op.rules();
+        if rules.caller == PermittedCaller::Root && !is_root(operator) {
+            let problem = Problem::new(ProblemType::NotPermitted, "only root may do this");
+            return Err(with_remedy(problem, Some("run it as root")));
+        }
 
-        let effect = OperationEffect::of(&op);
         let before = self.shared.status.state_digest();
         let done = self.dispatch(op, operator);
         let has_changed = self.shared.status.state_digest() != before;
 
         let checkpointer = &self.shared.checkpointer;
         let done = done.and_then(|done| {
-            match effect {
+            match rules.effect {
                 // A grant or a waiver that no checkpoint covers could be cut from the log unnoticed.
                 OperationEffect::Grants | OperationEffect::WaivesDestruction => {
                     checkpointer.ensure_log_signed_after_success()?
                 }
+                // Without a checkpoint, whoever gets the secret could cut that entry from the log.
+                OperationEffect::Discloses => checkpointer.ensure_log_signed()?,
                 OperationEffect::BacksUp => {
                     #[expect(
                         clippy::let_underscore_must_use,
@@ -195,7 +211,7 @@ impl Controller {
         }
         let done = done?;
 
-        if waits_for_proxies {
+        if rules.waits_for_proxies {
             // The controller stays free during this wait.
             self.wait_for_proxies(PROXY_ACK_TIMEOUT);
         }
@@ -223,50 +239,56 @@ impl Controller {
         }
 
         // Check before taking the controller, so that a hanging HSM does not delay a suspension queued behind this.
-        if OperationEffect::of(&op) == OperationEffect::Grants
-            && self.shared.vault.with(|_| ()).is_ok()
-        {
+        if op.rules().effect == OperationEffect::Grants && self.shared.vault.with(|_| ()).is_ok() {
             self.shared.checkpointer.check_ready()?;
         }
 
         let mut controller = self.acquire();
         self.expire(&mut controller);
 
-        // A backup can still rescue a database whose file was deleted.
-        if !matches!(
-            op,
-            OperatorOp::Lock {}
-                | OperatorOp::Backup {}
-                | OperatorOp::ManifestChain {}
-                | OperatorOp::ClockConfirm {}
-        ) {
+        let precondition = op.rules().precondition;
+        if precondition != OperationPrecondition::None {
             self.check_files(&mut controller).map_err(|problem| {
                 with_remedy(problem, Some(NotIssuingReason::StateDisplaced.remedy()))
             })?;
         }
+        let answer = controller
+            .ensure_ready_for(precondition)
+            .and_then(|()| self.run(&mut controller, op, operator));
 
-        let answer = match op {
+        // The check also records the files' new lengths.
+        if self.check_files(&mut controller).is_ok() {
+            self.shared.status.record_state_digest(&controller.state);
+        }
+        answer
+    }
+
+    fn run(
+        &self,
+        controller: &mut ControllerState,
+        op: OperatorOp,
+        operator: OperatorIdentity,
+    ) -> Result<OperatorReplyBody, Problem> {
+        match op {
             OperatorOp::ClockConfirm {} => {
                 self.confirm_clock(operator).map(OperatorReplyBody::from)
             }
             OperatorOp::Status {} => Ok(self.shared.status.report().into()),
             OperatorOp::ManifestChain {} => Ok(manifest_chain(&controller.state).into()),
             OperatorOp::SessionOpen { purpose, minutes } => self
-                .open_session(&mut controller, &purpose, minutes)
+                .open_session(controller, &purpose, minutes)
                 .map(OperatorReplyBody::from),
             OperatorOp::SessionExtend { minutes } => self
-                .extend_session(&mut controller, minutes)
+                .extend_session(controller, minutes)
                 .map(OperatorReplyBody::from),
-            OperatorOp::SessionClose {} => self
-                .close_session(&mut controller)
-                .map(OperatorReplyBody::from),
-            OperatorOp::SessionGet {} => self
-                .get_session(&mut controller)
-                .map(OperatorReplyBody::from),
+            OperatorOp::SessionClose {} => {
+                self.close_session(controller).map(OperatorReplyBody::from)
+            }
+            OperatorOp::SessionGet {} => self.get_session(controller).map(OperatorReplyBody::from),
             OperatorOp::ShareSubmit { session, envelope } => self
-                .submit_share(&mut controller, &session, &envelope)
+                .submit_share(controller, &session, &envelope)
                 .map(OperatorReplyBody::from),
-            OperatorOp::Lock {} => Ok(self.lock(&mut controller, operator).into()),
+            OperatorOp::Lock {} => Ok(self.lock(controller, operator).into()),
             op @ (OperatorOp::ReshareCheck { .. }
             | OperatorOp::ResharePapers {}
             | OperatorOp::ReshareOpen { .. }
@@ -277,29 +299,29 @@ impl Controller {
             | OperatorOp::ReshareConfirmDomain { .. }
             | OperatorOp::ReshareWaive { .. }
             | OperatorOp::ReshareCommit { .. }
-            | OperatorOp::ReshareAbort {}) => self.reshare(&mut controller, op, operator),
+            | OperatorOp::ReshareAbort {}) => self.reshare(controller, op, operator),
             op @ (OperatorOp::DrillLoad { .. }
             | OperatorOp::DrillOpen { .. }
             | OperatorOp::DrillGet {}
             | OperatorOp::DrillShare { .. }
             | OperatorOp::DrillClose {}
-            | OperatorOp::DrillRecord { .. }) => self.drill(&mut controller, op),
+            | OperatorOp::DrillRecord { .. }) => self.drill(controller, op),
             OperatorOp::OffSiteCheck { max_age } => self
                 .check_off_site_backup(&controller.state, max_age.map(Duration::from_secs))
                 .map(OperatorReplyBody::from),
             OperatorOp::SealKeysRetire {
                 without_off_site_backup,
             } => self
-                .retire_keys_now(&mut controller, without_off_site_backup)
+                .retire_keys_now(controller, without_off_site_backup)
                 .map(OperatorReplyBody::from),
             OperatorOp::Backup {} => self
-                .backup(&mut controller, operator)
+                .backup(controller, operator)
                 .map(OperatorReplyBody::from),
             OperatorOp::LogKey { recipient } => self
-                .export_log_key(&mut controller, operator, &recipient)
+                .export_log_key(controller, operator, &recipient)
                 .map(OperatorReplyBody::from),
             OperatorOp::HsmReclaim {} => self
-                .reclaim(&mut controller, operator)
+                .reclaim(controller, operator)
                 .map(OperatorReplyBody::from),
             op @ (OperatorOp::HsmList {}
             | OperatorOp::HsmOpen { .. }
@@ -309,19 +331,23 @@ impl Controller {
             | OperatorOp::HsmPapers {}
             | OperatorOp::HsmFinish { .. }
             | OperatorOp::HsmGone { .. }
-            | OperatorOp::HsmAbort {}) => self.manage_hsms(&mut controller, op, operator),
+            | OperatorOp::HsmAbort {}) => self.manage_hsms(controller, op, operator),
             op @ (OperatorOp::SplitGet { .. }
             | OperatorOp::SplitJoin { .. }
             | OperatorOp::SplitSign { .. }
-            | OperatorOp::SplitAbort { .. }) => self.manage_splits(&mut controller, op, operator),
-            op => self.manage_customers(&mut controller, op, operator),
-        };
-
-        // The check also records the files' new lengths.
-        if self.check_files(&mut controller).is_ok() {
-            self.shared.status.record_state_digest(&controller.state);
+            | OperatorOp::SplitAbort { .. }) => self.manage_splits(controller, op, operator),
+            op @ (OperatorOp::CustomerAdd { .. }
+            | OperatorOp::CustomerList {}
+            | OperatorOp::CustomerShow { .. }
+            | OperatorOp::CustomerSuspend { .. }
+            | OperatorOp::CustomerResume { .. }
+            | OperatorOp::CustomerRotate { .. }
+            | OperatorOp::CustomerRetire { .. }
+            | OperatorOp::Revocations { .. }
+            | OperatorOp::PolicySet { .. }
+            | OperatorOp::KeyAdd { .. }
+            | OperatorOp::KeyRevoke { .. }) => self.manage_customers(controller, op, operator),
         }
-        answer
     }
 
     /// Publishes the health of the database, and refuses to work on one that the next start would not find.
@@ -557,38 +583,6 @@ impl Controller {
                 Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return None,
                 Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_POLL_INTERVAL),
             }
-        }
-    }
-}
-
-/// What an operation does to people's rights. That decides whether its answer waits for a checkpoint.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OperationEffect {
-    /// A registry change that may grant something.
-    Grants,
-    /// Waives the pending destruction of a seal key.
-    WaivesDestruction,
-    /// Makes a backup. After a restart, a split can finish only if a checkpoint covers the backup's entry.
-    BacksUp,
-    Restricts,
-    /// Any other operation, or a ceremony that waits for its own checkpoint.
-    Other,
-}
-
-impl OperationEffect {
-    fn of(op: &OperatorOp) -> Self {
-        match op {
-            OperatorOp::CustomerAdd { .. }
-            | OperatorOp::CustomerResume { .. }
-            | OperatorOp::CustomerRotate { .. }
-            | OperatorOp::PolicySet { .. }
-            | OperatorOp::KeyAdd { .. } => Self::Grants,
-            OperatorOp::HsmGone { .. } => Self::WaivesDestruction,
-            OperatorOp::CustomerSuspend { .. }
-            | OperatorOp::CustomerRetire { .. }
-            | OperatorOp::KeyRevoke { .. } => Self::Restricts,
-            OperatorOp::Backup {} => Self::BacksUp,
-            _ => Self::Other,
         }
     }
 }

@@ -14,10 +14,10 @@ use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
 use operator_protocol::operator::HsmOwnershipReclaimReply;
 use quorum::ManifestChain;
 use state::{StateDir, checkpoint_label};
-use wire::{Problem, ProblemType};
+use wire::Problem;
 
 use crate::config::Config;
-use crate::controller::{Controller, ControllerState, is_root};
+use crate::controller::{Controller, ControllerState};
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::{ManifestHsm, OtherHsms};
 use crate::hsm::ownership::HsmOwner;
@@ -33,11 +33,6 @@ impl Controller {
         controller: &mut ControllerState,
         operator: OperatorIdentity,
     ) -> Result<HsmOwnershipReclaimReply, Problem> {
-        // A reclaim overwrites the anchors and checkpoints that reveal a rollback, so a listed operator is not enough.
-        if !is_root(operator) {
-            let problem = Problem::new(ProblemType::NotPermitted, "only root may reclaim the HSMs");
-            return Err(with_remedy(problem, Some("run it as root")));
-        }
         controller.phase.ensure_unlocked().map_err(|problem| {
             with_remedy(
                 problem,

@@ -32,6 +32,11 @@ pub(crate) fn audit_unavailable(error: AppendError) -> Problem {
     }
 }
 
+/// The controller has passed an operation to a module that does not perform it.
+pub(crate) fn unknown_operation() -> Problem {
+    Problem::new(ProblemType::NotFound, "unknown operation")
+}
+
 pub(crate) fn overloaded(error: NoCapacity) -> Problem {
     Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
 }

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use audit::{AuditEvent, RegistryRoots};
 use operator_protocol::change::ChangePlan;
-use operator_protocol::operator::{OperatorOp, QuorumSessionReport};
+use operator_protocol::operator::QuorumSessionReport;
 use operator_protocol::role_separation::RoleSeparationError;
 use operator_protocol::session::QuorumSession;
 use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
@@ -145,16 +145,6 @@ impl ControllerState {
     pub(crate) fn ensure_manifest_settled(&mut self) -> Result<(), Problem> {
         let settled = self.state.ensure_settled();
         settled.map_err(|doubt| conflict(&doubt, doubt.remedy()))
-    }
-
-    /// Fails while a commit that reported a failure may still take effect. An abort, or the answer that no change is
-    /// open, makes holders destroy their new shares, which may then be the only valid ones.
-    fn ensure_outcome_known(&mut self, op: &OperatorOp) -> Result<(), Problem> {
-        let is_abort = matches!(op, OperatorOp::ReshareAbort {} | OperatorOp::HsmAbort {});
-        if self.state.is_in_doubt() && (is_abort || self.change.is_none()) {
-            self.ensure_manifest_settled()?;
-        }
-        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@ use wire::ProblemType;
 use wire::api::CustomerStatus;
 
 use super::*;
-use crate::testing::StateFixture;
+use crate::testing::{AuthorityRig, StateFixture};
 use crate::unlock::keyring::describe_status;
 
 const OPERATOR: OperatorIdentity = OperatorIdentity {
@@ -119,4 +119,23 @@ fn no_rotation_makes_a_key_of_a_suite_that_the_manifest_does_not_allow() {
     assert!(authority.logged_events().is_empty());
     rotate(None).unwrap();
     assert_eq!(authority.logged_events(), ["master-key-created"]);
+}
+
+#[test]
+fn an_unlock_waits_for_the_proxies() {
+    let rig = AuthorityRig::sealed();
+    let shared = &rig.controller().shared;
+    let session = rig.open_session();
+    rig.submit(&session, 0).unwrap();
+
+    // This proxy knows only that the authority is sealed.
+    let proxy = shared.acks.subscribe();
+    proxy.acknowledge(shared.snapshots.borrow().number);
+    rig.submit(&session, 1).unwrap();
+    assert!(
+        shared
+            .status
+            .conditions
+            .is_degraded(ConditionSource::ProxyAcks)
+    );
 }

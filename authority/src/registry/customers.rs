@@ -26,7 +26,7 @@ use super::customer_pins;
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
 use crate::issue::usage::DailyUsage;
-use crate::problems::{change_problem, state_problem};
+use crate::problems::{change_problem, state_problem, unknown_operation};
 use crate::unlock::keyring::{describe_roles, describe_status, describe_suite, report_master};
 
 /// Who changed what, for the log.
@@ -70,8 +70,6 @@ impl Controller {
         op: OperatorOp,
         operator: OperatorIdentity,
     ) -> Result<OperatorReplyBody, Problem> {
-        controller.phase.ensure_unlocked()?;
-
         // A new change would overwrite the events of an earlier one that are still waiting to be logged.
         self.finish_unlogged_change(controller)?;
 
@@ -126,7 +124,7 @@ impl Controller {
             OperatorOp::KeyRevoke { name, keyid } => {
                 self.revoke_key(controller, &author(&name)?, &keyid)
             }
-            _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
+            _ => Err(unknown_operation()),
         };
 
         // Events that are still waiting mean that the change is on the disk, although the operation has failed.

@@ -62,7 +62,6 @@ impl Controller {
         operator: OperatorIdentity,
         recipient: &RecipientHex,
     ) -> Result<SealedReply, Problem> {
-        controller.phase.ensure_unlocked()?;
         self.finish_unlogged_change(controller)?;
 
         let authority = controller.state.chain().authority_id();

@@ -128,6 +128,17 @@ fn nothing_is_exported_or_opened_without_its_log_entry() {
 }
 
 #[test]
+fn the_log_key_is_exported_only_under_a_checkpoint() {
+    let rig = AuthorityRig::unlocked();
+    let recipient = RecipientKey::derive(&[1; 32]).public();
+    rig.perform(OperatorOp::LogKey { recipient }).unwrap();
+
+    let log = &rig.controller().shared.log;
+    assert_eq!(rig.count_logged("log-key-exported"), 1);
+    assert_eq!(log.last_checkpoint().head().size, log.tree_head().size);
+}
+
+#[test]
 fn an_unlogged_change_grants_nothing_and_blocks_the_next_one() {
     let rig = with_acme();
     let allow = |max_batch| {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use audit::OperatorIdentity;
 use operator_protocol::operator::{
     MAX_REQUEST_LEN, OperatorOp, OperatorReplyBody, OperatorSocketReply, OperatorSocketRequest,
+    PermittedCaller,
 };
 use server_support::process::ShutdownSignal;
 use server_support::unix_socket::{AllowedUsers, BoundSocket};
@@ -136,24 +137,28 @@ impl OperatorServer {
             claimed_login_uid: login_uid,
         };
 
+        if op.rules().caller != PermittedCaller::AnyUser && !self.operators.contains(uid) {
+            let problem = Problem::new(
+                ProblemType::NotPermitted,
+                format!("user {uid} may only ask for the status"),
+            );
+            let remedy = "run it as root or as one of `operator_users`";
+            return OperatorSocketReply {
+                id,
+                result: Err(with_remedy(problem, Some(remedy))),
+            };
+        }
+
         let controller = Arc::clone(&self.controller);
         let issuer = Arc::clone(&self.issuer);
-        let may_act = self.operators.contains(uid);
         let work = tokio::task::spawn_blocking(move || match op {
             OperatorOp::Status {} => Ok(issuer.status().report().into()),
             // Reload the nonces now, so that the very next request is served. If this fails, a periodic task retries and logs
             // the cause.
-            OperatorOp::ClockConfirm {} if may_act => controller
+            OperatorOp::ClockConfirm {} => controller
                 .perform(op, operator)
                 .inspect(|_| drop(issuer.handle_clock_rollback())),
-            op if may_act => controller.perform(op, operator),
-            _ => Err(with_remedy(
-                Problem::new(
-                    ProblemType::NotPermitted,
-                    format!("user {uid} may only ask for the status"),
-                ),
-                Some("run it as root or as one of `operator_users`"),
-            )),
+            op => controller.perform(op, operator),
         });
 
         let result = work.await.unwrap_or_else(|panic| {

@@ -19,7 +19,7 @@ use crate::change::signatures::{HolderSigningSession, SigningSubject};
 use crate::change::{OpenChange, conflict};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
-use crate::problems::state_problem;
+use crate::problems::{state_problem, unknown_operation};
 use crate::registry::customers::parse_customer_id;
 use crate::unlock::share_collection::opening_problem;
 
@@ -114,11 +114,10 @@ impl Controller {
         | OperatorOp::SplitSign { name, .. }
         | OperatorOp::SplitAbort { name }) = &op
         else {
-            return Err(Problem::new(ProblemType::NotFound, "unknown operation"));
+            return Err(unknown_operation());
         };
 
         let customer = &parse_customer_id(name)?;
-        controller.phase.ensure_unlocked()?;
         self.finish_unlogged_change(controller)?;
         // Refuses an unknown customer.
         self.decide_as_member(controller, customer, |_, _| Ok(()))?;

@@ -28,6 +28,7 @@ use super::phase::AuthorityPhase;
 use super::share_collection::{ShareCollectionSession, audit_set_of, verdict_problem};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
+use crate::problems::unknown_operation;
 
 /// An uploaded backup or report that nobody uses is dropped after this time.
 const UPLOAD_LIFETIME: Duration = Duration::from_secs(600);
@@ -76,11 +77,12 @@ impl Controller {
             OperatorOp::DrillRecord {} => self
                 .record_domain_drill(controller)
                 .map(OperatorReplyBody::from),
-            _ => {
+            OperatorOp::DrillClose {} => {
                 current_drill(controller)?;
                 self.close_drill(controller, "closed");
                 Ok(self.shared.status.report().into())
             }
+            _ => Err(unknown_operation()),
         }
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use base::sync::lock;
 use base::{Error, ExitKind, Result, release};
 use operator_protocol::operator::{
-    MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply, OperatorSocketRequest,
-    StatusReport,
+    BackupNeed, MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply,
+    OperatorSocketRequest, StatusReport,
 };
 use quorum::{ManifestChain, SignedManifest};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -54,23 +54,6 @@ pub fn modified_instance() -> Option<ModifiedInstance> {
 /// The D-TA at which this command has committed a reshare or a change of HSMs, if that D-TA has a backup folder.
 pub fn instance_with_new_manifest() -> Option<Instance> {
     lock(&NEW_MANIFEST).clone()
-}
-
-/// Whether `op` changes keys, customers or holders.
-fn is_a_change(op: &OperatorOp) -> bool {
-    matches!(
-        op,
-        OperatorOp::ReshareCommit { .. }
-            | OperatorOp::HsmCommit { .. }
-            | OperatorOp::CustomerAdd { .. }
-            | OperatorOp::CustomerSuspend { .. }
-            | OperatorOp::CustomerResume { .. }
-            | OperatorOp::CustomerRotate { .. }
-            | OperatorOp::CustomerRetire { .. }
-            | OperatorOp::PolicySet { .. }
-            | OperatorOp::KeyAdd { .. }
-            | OperatorOp::KeyRevoke { .. }
-    )
 }
 
 // How a command finds a running authority. A doc comment would become that command's help.
@@ -181,23 +164,18 @@ impl OperatorSocketArgs {
         path: &Path,
         op: OperatorOp,
     ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
-        let changes = is_a_change(&op);
-        let commits = matches!(
-            op,
-            OperatorOp::ReshareCommit { .. } | OperatorOp::HsmCommit { .. }
-        );
-        // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
-        let unlocks = matches!(op, OperatorOp::ShareSubmit { .. });
+        let backup = op.rules().backup;
         let reply = request(path, op, TIMEOUT);
 
-        if changes || unlocks {
-            let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
-            self.note_modified(changes && is_confirmed);
-            if commits && is_confirmed {
-                self.note_new_manifest();
+        let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
+        match backup {
+            BackupNeed::None => {}
+            BackupNeed::AfterUnlock => self.note_modified(false),
+            BackupNeed::AfterNewManifest if is_confirmed => self.note_new_manifest(),
+            BackupNeed::AfterChange | BackupNeed::AfterNewManifest => {
+                self.note_modified(is_confirmed)
             }
         }
-
         reply
     }
 

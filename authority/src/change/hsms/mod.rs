@@ -51,6 +51,7 @@ use crate::controller::{Controller, ControllerState};
 use crate::hsm::other_hsms::ManifestHsm;
 use crate::hsm::token::{HsmTokenError, with_remedy};
 use crate::hsm::verified_token::{IdentifiedToken, VerifiedToken};
+use crate::problems::unknown_operation;
 
 /// A change of HSMs that is waiting for its holders.
 pub(crate) struct OpenHsmChange {
@@ -141,30 +142,21 @@ impl Controller {
         operator: OperatorIdentity,
     ) -> Result<OperatorReplyBody, Problem> {
         match op {
-            OperatorOp::HsmList {} => {
-                return self.list_hsms(controller).map(OperatorReplyBody::from);
-            }
+            OperatorOp::HsmList {} => self.list_hsms(controller).map(OperatorReplyBody::from),
             OperatorOp::HsmPapers {} => {
                 let documents = controller.last_documents::<OpenHsmChange>()?;
-                return Ok(self.with_verifier_key(controller, documents).into());
+                Ok(self.with_verifier_key(controller, documents).into())
             }
             OperatorOp::HsmFinish { socket } => {
                 let finished = self.finish_removal(controller, socket.as_deref().map(Path::new));
-                return finished.map(OperatorReplyBody::from);
+                finished.map(OperatorReplyBody::from)
             }
             OperatorOp::HsmGone { serial, socket } => {
                 let sought = (serial.as_str(), socket.as_deref().map(Path::new));
                 let reply = self.declare_hsm_gone(controller, sought, operator);
-                return reply.map(OperatorReplyBody::from);
+                reply.map(OperatorReplyBody::from)
             }
-            _ => {}
-        }
 
-        controller.ensure_outcome_known(&op)?;
-
-        // The remaining operations need an unlocked authority.
-        controller.phase.ensure_unlocked()?;
-        match op {
             OperatorOp::HsmOpen {
                 plan,
                 approvals,
@@ -210,12 +202,13 @@ impl Controller {
             } => self
                 .commit_hsms(controller, without_off_site_backup)
                 .map(OperatorReplyBody::from),
-            _ => {
+            OperatorOp::HsmAbort {} => {
                 current_hsm_change(controller)?;
                 let keys_left = self.abort_change(controller, "operator");
                 let status = self.shared.status.report();
                 Ok(ChangeAbortReply { status, keys_left }.into())
             }
+            _ => Err(unknown_operation()),
         }
     }
 

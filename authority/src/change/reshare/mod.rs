@@ -43,6 +43,7 @@ use super::approval::ApprovedChange;
 use super::{ChangeKind, OpenChange, session_report};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
+use crate::problems::unknown_operation;
 use crate::registry::unlogged_events::UnloggedEvents;
 
 /// An open reshare: the holders' answers so far, and the new `k_hsm` under the new seal key.
@@ -121,21 +122,12 @@ impl Controller {
         match op {
             OperatorOp::ReshareCheck { plan } => {
                 controller.check_plan::<OpenReshare>(&plan)?;
-                return Ok(self.shared.status.report().into());
+                Ok(self.shared.status.report().into())
             }
-            OperatorOp::ResharePapers {} => {
-                return controller
-                    .last_documents::<OpenReshare>()
-                    .map(OperatorReplyBody::from);
-            }
-            _ => {}
-        }
+            OperatorOp::ResharePapers {} => controller
+                .last_documents::<OpenReshare>()
+                .map(OperatorReplyBody::from),
 
-        controller.ensure_outcome_known(&op)?;
-
-        // The remaining operations need an unlocked authority.
-        controller.phase.ensure_unlocked()?;
-        match op {
             OperatorOp::ReshareOpen {
                 plan,
                 approvals,
@@ -172,11 +164,12 @@ impl Controller {
             } => self
                 .commit_reshare(controller, without_off_site_backup)
                 .map(OperatorReplyBody::from),
-            _ => {
+            OperatorOp::ReshareAbort {} => {
                 current_reshare(controller)?;
                 self.abort_change(controller, "operator");
                 Ok(self.shared.status.report().into())
             }
+            _ => Err(unknown_operation()),
         }
     }
 

@@ -88,7 +88,7 @@ fn a_running_authority_reclaims_only_its_own_tokens_for_root_and_between_changes
     assert_refused(
         rig.controller()
             .perform(OperatorOp::HsmReclaim {}, 47_119.into()),
-        "only root may reclaim",
+        "only root may do this",
     );
     rig.assert_refuses(
         &rig.hsm,

@@ -12,6 +12,7 @@ mod hsm;
 mod not_issuing;
 mod operation;
 mod reshare;
+mod rules;
 mod splits;
 mod status;
 
@@ -45,6 +46,9 @@ pub use not_issuing::NotIssuingReason;
 pub use operation::{KeyRequestApproval, OperatorOp};
 pub use reshare::{
     ReshareCommitReply, ReshareDocumentsReply, ReshareProgress, ReshareReply, WaiverReport,
+};
+pub use rules::{
+    BackupNeed, OperationEffect, OperationPrecondition, OperationRules, PermittedCaller,
 };
 pub use splits::{JoinedSplit, SplitConsentReport, SplitReport};
 pub use status::{

@@ -12,7 +12,8 @@ use crate::change::reshare::{ConfirmationWaiver, NewShareConfirmation, SignedOne
 use crate::session::{ShareEnvelope, SignedSession};
 use crate::share_confirmation::SetConfirmation;
 
-/// An operation that an operator can ask the authority for. Each variant names the type of its reply.
+/// An operation that an operator can ask the authority for. Each variant names the type of its reply, and
+/// [`OperatorOp::rules`] says what it needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum OperatorOp {
