@@ -120,10 +120,10 @@ AREAS = [
     ceremony("rehearse", REHEARSALS, "admin"),
     ceremony("holder", "share_media rollback_detection", FOUNDING),
     Area(
-        "src/commands/audit/*",
+        "src/commands/audit/* crates/auditor/src/report/*",
         "bad_input_files audit_log older_checkpoint audit_reading audit_report audit_witness "
         "log_verification rollback_detection compat",
-        "rdeps(dta)",
+        "rdeps(dta)|package(auditor)",
     ),
     Area(HOLDER_PAGE, "holder_page"),
     Area("ceremony/holder-page/src/*", REFUSALS, "rdeps(holder-page)"),

@@ -1,5 +1,5 @@
-//! What people do with an audit log outside its authority: verify it, read it, prove entries, copy and archive it, and
-//! cosign it as a witness. The crate `audit` has the format and the writer.
+//! What people do with an audit log outside its authority: verify it, read it, report on it, prove entries, copy and
+//! archive it, and cosign it as a witness. The crate `audit` has the format and the writer.
 #![forbid(unsafe_code)]
 
 mod archive;
@@ -12,6 +12,7 @@ mod log_key_file;
 mod mirror;
 mod plausibility;
 mod proof;
+pub mod report;
 mod restore_tiles;
 mod verify;
 mod verify_error;

@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
+use auditor::report::{ActivityByDay, ActivityMetric, DailyActivity, ReportFacts, sum};
 use base::plural::pluralise;
 use maud::{Markup, html};
 
 use super::chart::{ChartStrip, chart};
-use super::facts::{ActivityByDay, ActivityMetric, DailyActivity, ReportFacts, sum};
 use super::html::table;
 
 /// How many customers have a chart of their own.

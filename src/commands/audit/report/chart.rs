@@ -1,9 +1,9 @@
 //! Bars per day as inline SVG. Each kind has a strip and a scale of its own, so that one server share is as plain to
 //! see as a million permits. The chart needs no script, font or colour.
 
+use auditor::report::sum;
 use maud::{Markup, html};
 
-use super::facts::sum;
 use super::html::UntrustedText;
 
 /// One strip of a chart.

@@ -13,11 +13,6 @@ impl Render for UntrustedText<'_> {
     }
 }
 
-/// Formats a time for people, in UTC: `2026-11-20 18:48:00`.
-pub(super) fn format_time(time: Timestamp) -> String {
-    time.to_string()[..19].replace('T', " ")
-}
-
 /// Formats the time between two moments: `1 d 02 h 03 min 04 s`.
 pub(super) fn format_duration(from: Timestamp, to: Timestamp) -> String {
     let seconds = to.unix_millis().saturating_sub(from.unix_millis()) / 1_000;

@@ -1,25 +1,20 @@
 //! `dta audit report`: one self-contained page on what happened in a period. The verification result comes first.
 
 mod activity;
-mod anomalies;
 mod chart;
-mod customer_rules;
-mod daily_rules;
-mod facts;
-mod findings;
-mod gaps_and_backups;
+mod coverage;
+mod details;
 mod html;
 mod page;
 mod powers;
-mod refetched_shares;
-mod sections;
 #[cfg(test)]
+#[path = "../../../../crates/auditor/src/report/testing.rs"]
 mod testing;
-mod uptime;
 
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Clock, ReadProgress, SystemClock, Timestamp, TreeHead, VerifierKey};
+use auditor::report::{FindingRow, ReportFacts, ReportPeriod, format_time};
 use auditor::{
     LogVerifyError, LogVerifyOptions, LogVerifyReport, SignedEntries, UnverifiedEntries,
 };
@@ -27,10 +22,8 @@ use base::files::{self, FileVisibility};
 use base::plural::{pluralise, pluralise_with};
 use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use self::facts::{ReportFacts, ReportPeriod};
-use self::html::format_time;
 use self::page::{LogVerdict, ReportHeading};
 use super::ended_log::{AcceptedRestores, EndedLogComparison};
 use super::filter::{parse_first_day, parse_last_day};
@@ -148,8 +141,8 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         fields["verified"] = (failure.is_none() && impossible == 0 && restores.is_ok()).into();
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.findings.count().into();
-        fields["findings"] = facts.findings.to_json();
-        fields["powers"] = facts.powers().to_json();
+        fields["findings"] = facts.findings.rows().map(finding_json).collect();
+        fields["powers"] = powers::to_json(&facts.powers());
         fields["tokens"] = json!(facts.tokens);
         if !accepted.is_empty() {
             fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
@@ -169,6 +162,11 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
         || ensure_plausible(impossible).and(restores),
         |error| Err(read_error(error)),
     )
+}
+
+fn finding_json(finding: &FindingRow) -> Value {
+    let first = &finding.first;
+    json!({ "rule": first.rule.name(), "index": first.index, "day": first.day(), "what": finding.describe() })
 }
 
 /// A name in the current directory for a report on this period. A second report gets a number.

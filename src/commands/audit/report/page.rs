@@ -1,17 +1,17 @@
 //! The report page: one file with no scripts or external resources. It is also well-formed XML.
 
 use audit::Timestamp;
+use auditor::report::{
+    ActivityMetric, AnomalyRule, CappedRows, FindingRow, ListedEntry, MIN_BASELINE_DAYS,
+    ReportFacts, ReportSection, format_time, sum,
+};
 use base::plural::pluralise;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::super::ended_log::EndedLogComparison;
-use super::activity;
-use super::anomalies::RULES;
-use super::daily_rules::MIN_BASELINE_DAYS;
-use super::facts::{ActivityMetric, CappedRows, ReportFacts, sum};
-use super::findings::FindingRow;
-use super::html::{UntrustedText, format_time, table};
-use super::sections::ReportSection;
+use super::details::details;
+use super::html::{UntrustedText, table};
+use super::{activity, coverage, powers};
 use crate::VERSION;
 
 /// `maud` cannot write `<meta/>`, which both HTML and XML accept.
@@ -85,7 +85,7 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
             id: "powers",
             title: "Who holds which power",
             count: 0,
-            content: html! { (facts.powers().to_html()) (tokens(facts)) },
+            content: html! { (powers::to_html(&facts.powers())) (tokens(facts)) },
         },
     ];
     let sections = sections(heading, facts);
@@ -104,7 +104,7 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
                     @for token in facts.tokens.iter().filter(|token| token.is_softhsm()) {
                         p.lack { "HSM " (UntrustedText(&token.hsm)) " is " (UntrustedText(&token.to_string())) "." }
                     }
-                    @for lack in facts.omissions() { p.lack { (lack) } }
+                    @for lack in coverage::omissions(facts) { p.lack { (lack) } }
                 }
                 main {
                     @for section in &opening { (section.to_html()) }
@@ -136,7 +136,7 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
 /// The sections after the findings and the powers, in the order of the auditor's guide: changes, routine, then hashes.
 fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSection> {
     let days = &heading.days;
-    let is_whole = facts.unknown_time().is_none();
+    let is_whole = coverage::unknown_time(facts).is_none();
     let or_unknown = |none| {
         if is_whole {
             none
@@ -146,7 +146,11 @@ fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSec
     };
 
     let listing = |section: ReportSection, id, title, none| {
-        let rows = facts.lists.get(&section).cloned().unwrap_or_default();
+        let rows = facts
+            .lists
+            .get(&section)
+            .map(|list| list.map(entry_row))
+            .unwrap_or_default();
         RenderedSection {
             id,
             title,
@@ -162,10 +166,12 @@ fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSec
     };
 
     let unchanged = "Nothing was changed.";
-    let backups = facts.backups.rows();
+    let backups = coverage::backup_rows(facts);
     let backups = capped_table(&["from", "to", "what"], &backups, or_unknown("None."));
-    let rules = RULES.map(|(name, meaning)| vec![name.to_owned(), meaning.to_owned()]);
-    let rules = table(&["rule", "triggered when"], &rules, "");
+    let rules = AnomalyRule::ALL
+        .iter()
+        .map(|rule| vec![rule.name().to_owned(), rule.meaning().to_owned()]);
+    let rules = table(&["rule", "triggered when"], &Vec::from_iter(rules), "");
 
     let mut sections = vec![
         unlinked(
@@ -360,7 +366,7 @@ fn findings(days: &[String], facts: &ReportFacts) -> RenderedSection {
         let first = &finding.first;
         let index = first.index.map(|index| index.to_string());
         vec![
-            first.rule.to_owned(),
+            first.rule.name().to_owned(),
             index.unwrap_or_default(),
             first.time.clone(),
             abbreviate_hashes(&finding.describe()),
@@ -405,8 +411,8 @@ fn abbreviate_hashes(text: &str) -> String {
 
 /// Lists when the authority was down or had nothing to log, and any time that the log does not cover.
 fn gaps(facts: &ReportFacts) -> RenderedSection {
-    let rows = facts.gaps.rows();
-    let unknown = facts.unknown_time();
+    let rows = coverage::gap_rows(facts);
+    let unknown = coverage::unknown_time(facts);
     let none = match unknown {
         None => "The authority was never down, and never went a day without an entry.",
         Some(_) => "",
@@ -423,8 +429,18 @@ fn gaps(facts: &ReportFacts) -> RenderedSection {
     }
 }
 
+fn entry_row(entry: &ListedEntry) -> Vec<String> {
+    vec![
+        entry.index.to_string(),
+        format_time(entry.time),
+        entry.event.clone(),
+        auditor::named_holders(&entry.fields).join(", "),
+        details(&entry.fields),
+    ]
+}
+
 /// Lists entries individually. Omits the column for people if nobody took part.
-fn entry_table(mut rows: CappedRows, none: &str) -> Markup {
+fn entry_table(mut rows: CappedRows<Vec<String>>, none: &str) -> Markup {
     const PEOPLE: usize = 3;
     let mut head = vec!["entry", "time", "event", "who took part", "details"];
 
@@ -438,7 +454,7 @@ fn entry_table(mut rows: CappedRows, none: &str) -> Markup {
     html! { div.entries { (capped_table(&head, &rows, none)) } }
 }
 
-fn capped_table(head: &[&str], rows: &CappedRows, none: &str) -> Markup {
+fn capped_table(head: &[&str], rows: &CappedRows<Vec<String>>, none: &str) -> Markup {
     html! {
         (table(head, &rows.rows, none))
         @if rows.more > 0 {

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::super::sections::details;
+use super::super::coverage::{backup_rows, gap_rows, omissions, unknown_time};
 use super::super::testing::{event, november_facts};
 use super::*;
 
@@ -39,11 +39,11 @@ fn a_silence_longer_than_the_period_is_a_gap_of_it_and_what_is_lacking_is_said()
     let start = &one_of_each()["start"];
     let silent = november_facts([(1, start.clone()), (35 * 24 + 1, stop())]);
     assert_eq!(
-        silent.gaps.rows().rows[0][2..],
+        gap_rows(&silent).rows[0][2..],
         ["35 d 00 h 00 min 00 s", "no entry"]
     );
-    assert!(silent.omissions().is_empty(), "{:?}", silent.omissions());
-    let cut = november_facts([(0, start.clone()), (24, stop())]).omissions();
+    assert!(omissions(&silent).is_empty(), "{:?}", omissions(&silent));
+    let cut = omissions(&november_facts([(0, start.clone()), (24, stop())]));
     assert!(cut[0].contains("ends at 2026-11-02 00:00:00"), "{cut:?}");
 }
 
@@ -75,12 +75,10 @@ fn every_event_of_the_schema_is_told_in_its_section() {
         rest.split_once("</section>").unwrap().0.contains(what)
     };
     for name in &all {
-        let id = match ReportSection::from_event(audit::EventName::parse(name)) {
-            ReportSection::Activity(_) | ReportSection::Refusals | ReportSection::Backups => {
-                continue;
-            }
-            place => format!("{place:?}").to_lowercase(),
+        let Some(section) = ReportSection::from_event(audit::EventName::parse(name)) else {
+            continue;
         };
+        let id = format!("{section:?}").to_lowercase();
         assert!(told(&id, &format!(">{name}</td>")), "{name}");
     }
     assert!(told("backups", ">1 backup by user 1000</td>"));
@@ -168,7 +166,7 @@ fn nightly_backups_and_quiet_nights_are_one_row_each_after_their_exceptions() {
     let nightly = [0, 25, 50, 75, 100, 150, 175].map(|hour| backup(hour, 0));
     let facts = november_facts(nightly.into_iter().chain([backup(176, 1000), (274, stop)]));
 
-    let what = |rows: CappedRows| -> Vec<String> {
+    let what = |rows: CappedRows<Vec<String>>| -> Vec<String> {
         let rows = rows.rows.into_iter();
         rows.map(|row| row[2..].join(", ")).collect()
     };
@@ -180,7 +178,7 @@ fn nightly_backups_and_quiet_nights_are_one_row_each_after_their_exceptions() {
         }
     };
     begins(
-        what(facts.backups.rows()),
+        what(backup_rows(&facts)),
         &[
             "no backup for 2 d",
             "no backup for 4 d",
@@ -189,7 +187,7 @@ fn nightly_backups_and_quiet_nights_are_one_row_each_after_their_exceptions() {
         ],
     );
     begins(
-        what(facts.gaps.rows()),
+        what(gap_rows(&facts)),
         &["2 d", "4 d", "24 to 36 h each, 5 quiet nights"],
     );
 }
@@ -239,7 +237,7 @@ fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
     let unknown = |events: Vec<(u64, audit::AuditEvent)>| {
         let facts = november_facts(events);
         assert!(!page_of(&facts).contains(never));
-        facts.unknown_time().unwrap()
+        unknown_time(&facts).unwrap()
     };
     let message = unknown(vec![(24, stop()), (48, stop())]);
     let expected = "the time before 2026-11-02 00:00:00 and after 2026-11-03 00:00:00";
@@ -305,7 +303,7 @@ fn a_log_of_very_many_customers_and_numbers_is_summed_up() {
     assert_eq!(facts.by_day()[0].server_shares, 1_003);
     assert_eq!(facts.unsigned_by_problem.by_name["unsigned"], 2 * MOST);
     assert_eq!(sum([u64::MAX, 1]), u64::MAX);
-    let message = facts.omissions().join(" ");
+    let message = omissions(&facts).join(" ");
     assert!(message.contains("more than 1000 customers"), "{message}");
     let page = page_of(&facts);
     assert!(page.contains(">(all other customers)</td>"));

@@ -1,20 +1,11 @@
-use super::super::testing::{each_entry, event};
+use super::super::testing::{event, facts_of_days};
 use super::*;
-
-/// 2026-11-01T00:00:00Z, where the test logs begin.
-const MONTH_START_MILLIS: u64 = 1_793_491_200_000;
-const DAY_MILLIS: u64 = 86_400_000;
 
 /// The table for the days 10 to 19, from a log of these events on these days.
 fn table_of(events: &[(u64, Value)]) -> PowerTable {
-    let mut history = PowerHistory::default();
     let events = events.iter();
     let events = events.map(|(day, fields)| (day * 24, event(&fields.to_string())));
-    each_entry(events, |entry| history.apply(entry));
-
-    let [from, until] =
-        [10, 20].map(|day| Timestamp::from_unix_millis(MONTH_START_MILLIS + day * DAY_MILLIS));
-    history.table(ReportPeriod::new(from, until).unwrap())
+    facts_of_days(10..20, events).powers()
 }
 
 fn set_id(epoch: u8) -> String {
@@ -51,7 +42,9 @@ fn initial_ceremony() -> (u64, Value) {
 
 fn changes(table: &PowerTable, row: usize) -> Vec<String> {
     let changes = table.rows[row].changes.iter();
-    changes.map(|(_, _, change)| change.describe()).collect()
+    changes
+        .map(|(_, _, change)| describe_change(change))
+        .collect()
 }
 
 #[test]
@@ -61,8 +54,8 @@ fn a_period_without_a_ceremony_names_the_people_of_the_last_one_before_it() {
 
     let expected =
         json!({ "recorded": true, "m": 2, "n": 2, "people": ["ann", "ben"], "changes": [] });
-    assert_eq!(table.to_json()["holders"], expected);
-    let page = table.to_html().into_string();
+    assert_eq!(to_json(&table)["holders"], expected);
+    let page = to_html(&table).into_string();
     assert!(page.contains("quentin, &lt;b&gt;zach"), "{page}");
     assert!(!page.contains("does not record"), "{page}");
 }
@@ -86,7 +79,7 @@ fn a_reshare_shows_who_left_who_joined_new_keys_and_the_threshold() {
         ["left: yves, zoe; threshold: 2 of 2 before, none now"]
     );
     assert_eq!(
-        table.to_json()["holders"]["changes"][0]["left"],
+        to_json(&table)["holders"]["changes"][0]["left"],
         json!(["ben"])
     );
 }
@@ -95,8 +88,8 @@ fn a_reshare_shows_who_left_who_joined_new_keys_and_the_threshold() {
 fn an_older_log_says_what_it_does_not_record_until_the_upgrade_records_it() {
     let old = (0, entry("ceremony-init", 1, Value::Null));
     let table = table_of(std::slice::from_ref(&old));
-    assert_eq!(table.to_json()["holders"]["people"], json!(["ann", "ben"]));
-    let page = table.to_html().into_string();
+    assert_eq!(to_json(&table)["holders"]["people"], json!(["ann", "ben"]));
+    let page = to_html(&table).into_string();
     assert_eq!(page.matches("The log does not record them.").count(), 3);
     assert!(page.contains("The log does not record their keys."));
 
@@ -109,7 +102,7 @@ fn an_older_log_says_what_it_does_not_record_until_the_upgrade_records_it() {
         changes(&table, 1),
         ["first recorded; these entries do not show earlier changes"]
     );
-    assert_eq!(table.to_json()["approvers"]["recorded"], false);
+    assert_eq!(to_json(&table)["approvers"]["recorded"], false);
 }
 
 #[test]
@@ -161,7 +154,7 @@ fn a_restore_does_not_bring_back_an_earlier_admin_set() {
 
     assert_eq!(changes(&table, 2), ["left: emil; joined: fay"]);
     assert_eq!(
-        table.to_json()["approvers"]["people"],
+        to_json(&table)["approvers"]["people"],
         json!(["yves", "zoe"])
     );
 }
@@ -175,19 +168,19 @@ fn an_unsigned_entry_gives_nobody_a_power() {
         (25, json!({ "event": "unsigned-found", "first": 1 })),
     ]);
 
-    assert_eq!(table.to_json()["admin"]["people"], json!(["dora", "emil"]));
+    assert_eq!(to_json(&table)["admin"]["people"], json!(["dora", "emil"]));
 }
 
 #[test]
 fn the_table_claims_nothing_about_a_time_that_the_log_does_not_reach() {
     let stale = table_of(&[initial_ceremony()]);
-    let page = stale.to_html().into_string();
+    let page = to_html(&stale).into_string();
     assert!(page.contains("end (2026-11-01 00:00:00)"), "{page}");
     assert!(!page.contains("at the end of the period"), "{page}");
-    assert!(!stale.to_json()["holders"]["as_of"].is_null());
+    assert!(!to_json(&stale)["holders"]["as_of"].is_null());
 
     let (_, founded) = initial_ceremony();
-    let page = table_of(&[(25, founded)]).to_html().into_string();
+    let page = to_html(&table_of(&[(25, founded)])).into_string();
     assert!(
         page.contains("no entry from this period or before it"),
         "{page}"
@@ -221,13 +214,13 @@ fn an_admin_set_does_not_hold_a_new_hsms_pin_until_it_has_taken_it_over() {
         (2, "the HSM of the recovery or HSM b2"),
         (3, "the HSM of the recovery"),
     ] {
-        let page = table_of(&events[..count]).to_html().into_string();
+        let page = to_html(&table_of(&events[..count])).into_string();
         assert!(
             page.contains(&format!("not taken over the PIN of {hsms}.")),
             "{page}"
         );
     }
-    assert!(table_of(&events).to_json()["admin"]["caveat"].is_null());
+    assert!(to_json(&table_of(&events))["admin"]["caveat"].is_null());
 }
 
 #[test]
@@ -235,7 +228,7 @@ fn a_replaced_recovery_quorum_keeps_its_power_over_earlier_backups() {
     let caveat_after = |epoch: u8| {
         let powers = json!({ "recovery": quorum(epoch, &["quentin", "<b>zach"]) });
         let table = table_of(&[initial_ceremony(), (5, entry("reshared", 2, powers))]);
-        table.to_json()["recovery"]["caveat"].to_string()
+        to_json(&table)["recovery"]["caveat"].to_string()
     };
 
     assert_eq!(caveat_after(1), "null");

@@ -2,7 +2,7 @@
 
 use audit::{EventName, Timestamp};
 
-const DAY_MILLIS: u64 = 86_400_000;
+use super::period::DAY_MILLIS;
 
 /// Whether the event is written while the authority is down, or by the authority before it logs its start.
 fn precedes_start(event: EventName) -> bool {
@@ -40,32 +40,21 @@ enum AuthorityRunState {
 
 /// A period in which the authority logged nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct UptimeGap {
-    pub(super) from: Timestamp,
-    pub(super) to: Timestamp,
-    pub(super) kind: UptimeGapKind,
+pub struct UptimeGap {
+    pub from: Timestamp,
+    pub to: Timestamp,
+    pub kind: UptimeGapKind,
 }
 
 /// The reason for a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UptimeGapKind {
+pub enum UptimeGapKind {
     /// The authority stopped cleanly.
     Stopped,
     /// The authority restarted without a clean stop.
     Killed,
     /// The authority was running, but had nothing to log for a day or more.
     Quiet,
-}
-
-impl UptimeGapKind {
-    /// The description in the report.
-    pub(super) fn description(self) -> &'static str {
-        match self {
-            Self::Stopped => "down, stopped cleanly",
-            Self::Killed => "down without a clean stop: killed, crashed or lost power",
-            Self::Quiet => "no entry",
-        }
-    }
 }
 
 /// Follows the authority through its starts and stops.

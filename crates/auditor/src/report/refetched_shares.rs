@@ -7,10 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use audit::{EventName, IdentityTag, LogEntry};
-use serde_json::{Map, Value};
-
-use super::facts::field_text;
+use audit::{AuditEvent, IdentityTag, IssuanceRequestFields, LogEntry};
 
 const DAY_SECONDS: u64 = 86_400;
 /// A table of so many identities takes about 70 MB, and half as much again while it grows.
@@ -24,7 +21,7 @@ pub(super) struct EnrolmentTracker {
     /// The latest of those times. Later permits change nothing, so their many tags are not read.
     all_retries_end: u64,
     /// For each split, the master key from which its secret first came.
-    dealt: BTreeMap<String, String>,
+    dealt: HashMap<audit::Hash, String>,
     /// That first master key for each threshold share, by customer and key version. Devices keep their shares in a
     /// split.
     origins: BTreeMap<(String, String), String>,
@@ -45,7 +42,7 @@ impl EnrolmentTracker {
         Self {
             retries_end: HashMap::new(),
             all_retries_end: 0,
-            dealt: BTreeMap::new(),
+            dealt: HashMap::new(),
             origins: BTreeMap::new(),
             capacity,
             full_on: None,
@@ -70,23 +67,21 @@ impl EnrolmentTracker {
     }
 
     /// Takes the next entry, even if it is outside the period. Returns what the rule has found.
-    pub(super) fn apply(
-        &mut self,
-        entry: &LogEntry<'_>,
-        fields: &Map<String, Value>,
-    ) -> Option<String> {
-        let field = |name| field_text(fields, name);
-
-        match entry.event {
-            Some(EventName::ClientShare) => return self.record_fetch(entry, fields),
-            Some(EventName::SplitDealt) => {
-                let (_, origin) = self.secret_of(entry);
-                self.dealt.insert(field("split"), origin);
+    pub(super) fn apply(&mut self, entry: &LogEntry<'_>, event: &AuditEvent) -> Option<String> {
+        match event {
+            AuditEvent::ClientShare { request, identity } => {
+                return self.record_fetch(entry, request, identity);
             }
-            Some(EventName::MasterKeyCreated) => {
-                let origin = self.dealt.remove(&field("split"))?;
+            AuditEvent::SplitDealt { split, .. } => {
+                let (_, origin) = self.secret_of(entry);
+                self.dealt.insert(*split, origin);
+            }
+            AuditEvent::MasterKeyCreated {
+                change, key, split, ..
+            } => {
+                let origin = self.dealt.remove(split.as_ref()?)?;
                 self.origins
-                    .insert((field("customer"), field("key")), origin);
+                    .insert((change.customer.clone(), key.clone()), origin);
             }
             _ => {}
         }
@@ -96,18 +91,17 @@ impl EnrolmentTracker {
     fn record_fetch(
         &mut self,
         entry: &LogEntry<'_>,
-        fields: &Map<String, Value>,
+        request: &IssuanceRequestFields,
+        tag: &IdentityTag,
     ) -> Option<String> {
-        let field = |name| field_text(fields, name);
         let now = entry.time.unix_seconds();
-        let tag = fields.get("identity")?.as_str()?.parse().ok()?;
-        let identity = identity_hash(&self.secret_of(entry), &tag);
+        let identity = identity_hash(&self.secret_of(entry), tag);
 
         if let Some(end) = self.retries_end.get(&identity) {
             return (now >= *end).then(|| {
                 format!(
                     "{}: signing key {} was used to fetch an enrolled identity's client share again, from master key {}",
-                    field("customer"), field("keyid"), field("key")
+                    request.customer, request.keyid, request.key
                 )
             });
         }
@@ -178,7 +172,7 @@ mod tests {
             events.iter().map(|(hour, text)| (*hour, event(text))),
             |entry| {
                 enrolments.apply_permits(entry);
-                found.extend(enrolments.apply(entry, &entry.fields()));
+                found.extend(enrolments.apply(entry, &entry.event().unwrap()));
             },
         );
         found

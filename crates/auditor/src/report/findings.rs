@@ -2,23 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-
-use super::anomalies::{Anomaly, RULES};
-use super::facts::MAX_ROWS;
+use super::{Anomaly, AnomalyRule, MAX_ROWS};
 
 /// What the rules have found.
 #[derive(Debug, Default)]
-pub(super) struct ReportFindings {
-    by_rule: BTreeMap<&'static str, Vec<FindingRow>>,
-    /// How many anomalies have no row, by rule.
-    pub(super) left_out: BTreeMap<&'static str, u64>,
+pub struct ReportFindings {
+    by_rule: BTreeMap<AnomalyRule, Vec<FindingRow>>,
+    /// How many anomalies have no row, by the rule's name.
+    pub left_out: BTreeMap<&'static str, u64>,
 }
 
 /// One row: an anomaly, and its repetitions on the same day.
 #[derive(Debug)]
-pub(super) struct FindingRow {
-    pub(super) first: Anomaly,
+pub struct FindingRow {
+    pub first: Anomaly,
     times: u64,
     last_index: Option<u64>,
 }
@@ -46,30 +43,26 @@ impl ReportFindings {
         }
     }
 
-    /// Counts anomalies that get no row.
-    pub(super) fn leave_out(&mut self, rule: &'static str, count: u64) {
-        if count > 0 {
-            *self.left_out.entry(rule).or_default() += count;
+    pub(super) fn extend(&mut self, found: impl IntoIterator<Item = Anomaly>) {
+        for anomaly in found {
+            self.add(anomaly);
         }
     }
 
-    /// The rows in the order of [`RULES`], which puts the gravest first.
-    pub(super) fn rows(&self) -> impl Iterator<Item = &FindingRow> {
-        let of_rules = RULES.iter().filter_map(|(rule, _)| self.by_rule.get(rule));
-        of_rules.flatten()
+    /// Counts anomalies that get no row.
+    pub(super) fn leave_out(&mut self, rule: AnomalyRule, count: u64) {
+        if count > 0 {
+            *self.left_out.entry(rule.name()).or_default() += count;
+        }
     }
 
-    /// The rows for `--json`.
-    pub(super) fn to_json(&self) -> Value {
-        let row = |finding: &FindingRow| {
-            let first = &finding.first;
-            json!({ "rule": first.rule, "index": first.index, "day": first.day(), "what": finding.describe() })
-        };
-        self.rows().map(row).collect()
+    /// The rows, those of the gravest rule first.
+    pub fn rows(&self) -> impl Iterator<Item = &FindingRow> {
+        self.by_rule.values().flatten()
     }
 
     /// The number of anomalies, with their repetitions and those that have no row.
-    pub(super) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         let shown: u64 = self.rows().map(|row| row.times).sum();
         shown + self.left_out.values().sum::<u64>()
     }
@@ -77,7 +70,7 @@ impl ReportFindings {
 
 impl FindingRow {
     /// What happened, and how often.
-    pub(super) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let what = &self.first.what;
         match (self.times, self.last_index) {
             (times @ 2.., Some(last)) => {
@@ -92,7 +85,7 @@ impl FindingRow {
 mod tests {
     use super::*;
 
-    fn anomaly(rule: &'static str, index: u64, day: u8, what: &str) -> Anomaly {
+    fn anomaly(rule: AnomalyRule, index: u64, day: u8, what: &str) -> Anomaly {
         Anomaly {
             rule,
             index: Some(index),
@@ -105,7 +98,7 @@ mod tests {
     fn what_repeats_on_one_day_is_one_row() {
         let mut findings = ReportFindings::default();
         for (index, day, what) in [(1, 1, "a"), (2, 1, "b"), (3, 1, "a"), (4, 2, "a")] {
-            findings.add(anomaly("lift", index, day, what));
+            findings.add(anomaly(AnomalyRule::Lift, index, day, what));
         }
 
         let rows: Vec<_> = findings.rows().map(FindingRow::describe).collect();
@@ -117,9 +110,14 @@ mod tests {
     fn a_flood_of_one_rule_leaves_the_first_row_to_a_graver_one() {
         let mut findings = ReportFindings::default();
         for index in 0..1_005 {
-            findings.add(anomaly("refused-start", index, 1, &index.to_string()));
+            findings.add(anomaly(
+                AnomalyRule::RefusedStart,
+                index,
+                1,
+                &index.to_string(),
+            ));
         }
-        findings.add(anomaly("lift", 2_000, 2, "lifted"));
+        findings.add(anomaly(AnomalyRule::Lift, 2_000, 2, "lifted"));
 
         let first = findings.rows().next().map(FindingRow::describe);
         assert_eq!(first.as_deref(), Some("lifted"));

@@ -1,6 +1,7 @@
-//! Real, signed logs for the page's tests, written with a fake clock.
+//! Real, signed logs for the tests, written with a fake clock. The tests of `dta audit report` include this file too.
 
 use std::convert::Infallible;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +10,9 @@ use audit::{
     AuditEvent, AuditLog, Clock, ClockReading, LogEntry, LogOptions, LogOrigin, Timestamp,
     VerifierKey,
 };
-use auditor::SignedEntries;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
-use super::facts::{ReportFacts, ReportPeriod};
+use super::{ReportFacts, ReportPeriod, SignedEntries};
 
 /// 2026-11-01T00:00:00Z.
 const MONTH_START_MILLIS: u64 = 1_793_491_200_000;
@@ -26,8 +26,16 @@ pub(super) fn event(text: &str) -> AuditEvent {
 /// The facts for November from a log of these events. Each event comes with its offset in hours from the start of the
 /// month.
 pub(super) fn november_facts(events: impl IntoIterator<Item = (u64, AuditEvent)>) -> ReportFacts {
-    let from = Timestamp::from_unix_millis(MONTH_START_MILLIS);
-    let until = Timestamp::from_unix_millis(MONTH_START_MILLIS + 30 * 24 * AN_HOUR);
+    facts_of_days(0..30, events)
+}
+
+/// Like [`november_facts`], for these days of the month, counted from 0.
+pub(super) fn facts_of_days(
+    days: Range<u64>,
+    events: impl IntoIterator<Item = (u64, AuditEvent)>,
+) -> ReportFacts {
+    let [from, until] = [days.start, days.end]
+        .map(|day| Timestamp::from_unix_millis(MONTH_START_MILLIS + day * 24 * AN_HOUR));
     let mut facts = ReportFacts::new(ReportPeriod::new(from, until).unwrap());
     each_entry(events, |entry| facts.apply(entry));
     facts.finish();

@@ -2,23 +2,21 @@
 //! of their own.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use audit::Timestamp;
-use base::plural::pluralise;
 
-use super::facts::{CappedRows, MAX_ROWS, ReportPeriod};
-use super::html::{format_duration, format_time};
-use super::uptime::{UptimeGap, UptimeGapKind};
+use super::{CappedRows, MAX_ROWS, ReportPeriod, UptimeGap, UptimeGapKind};
 
 /// After 36 hours, a nightly job has missed a night, whatever its timer's random delay.
 const MISSED_NIGHT_MILLIS: u64 = 36 * 3_600_000;
 
 /// Something that happened once or many times.
 #[derive(Clone, Copy, Debug)]
-struct RecurringEvent {
-    count: u64,
-    from: Timestamp,
-    to: Timestamp,
+pub struct RecurringEvent {
+    pub count: u64,
+    pub from: Timestamp,
+    pub to: Timestamp,
 }
 
 impl RecurringEvent {
@@ -42,9 +40,9 @@ fn misses_a_night(from: Timestamp, to: Timestamp) -> bool {
 
 /// The table of gaps: each downtime, each long silence, and one row for the quiet nights.
 #[derive(Debug, Default)]
-pub(super) struct GapTable {
-    exceptions: CappedRows,
-    quiet_nights: Option<RecurringEvent>,
+pub struct GapTable {
+    pub exceptions: CappedRows<UptimeGap>,
+    pub quiet_nights: Option<RecurringEvent>,
 }
 
 impl GapTable {
@@ -57,38 +55,19 @@ impl GapTable {
             return;
         }
 
-        self.exceptions.push(vec![
-            format_time(gap.from),
-            format_time(gap.to),
-            format_duration(gap.from, gap.to),
-            gap.kind.description().to_owned(),
-        ]);
-    }
-
-    /// The columns are: from, to, how long, what.
-    pub(super) fn rows(&self) -> CappedRows {
-        let mut rows = self.exceptions.clone();
-        rows.rows.extend(self.quiet_nights.map(|nights| {
-            vec![
-                format_time(nights.from),
-                format_time(nights.to),
-                "24 to 36 h each".to_owned(),
-                pluralise(nights.count, "quiet night") + " without an entry",
-            ]
-        }));
-        rows
+        self.exceptions.push(*gap);
     }
 }
 
 /// The table of backups: each time without a backup, and one row for each user who made backups.
 #[derive(Debug, Default)]
-pub(super) struct BackupTable {
+pub struct BackupTable {
     /// The time of the last backup, or else of the first entry read.
     since: Option<Timestamp>,
-    pauses: CappedRows,
-    by_user: BTreeMap<String, RecurringEvent>,
+    pub pauses: CappedRows<Range<Timestamp>>,
+    pub by_user: BTreeMap<String, RecurringEvent>,
     /// How many backups were made by users beyond the table's row limit.
-    left_out: u64,
+    pub left_out: u64,
 }
 
 impl BackupTable {
@@ -121,28 +100,7 @@ impl BackupTable {
             && misses_a_night(since, time)
             && period.overlaps(since, time)
         {
-            let what = format!("no backup for {}", format_duration(since, time));
-            self.pauses
-                .push(vec![format_time(since), format_time(time), what]);
+            self.pauses.push(since..time);
         }
-    }
-
-    /// The columns are: from, to, what.
-    pub(super) fn rows(&self) -> CappedRows {
-        let mut users: Vec<_> = self.by_user.iter().collect();
-        // The user of the nightly timer comes last.
-        users.sort_by_key(|(_, backups)| backups.count);
-
-        let mut rows = self.pauses.clone();
-        rows.more += self.left_out;
-        for (user, backups) in users {
-            let made = pluralise(backups.count, "backup");
-            rows.rows.push(vec![
-                format_time(backups.from),
-                format_time(backups.to),
-                format!("{made} by {user}"),
-            ]);
-        }
-        rows
     }
 }

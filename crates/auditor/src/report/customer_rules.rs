@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use audit::{EventName, LogEntry, Timestamp};
-use serde_json::{Map, Value};
+use audit::{AuditEvent, IssuanceRequestFields, LogEntry, Timestamp};
 
-use super::facts::field_text;
-use super::html::format_time;
+use super::{AnomalyRule, format_time};
 
 /// What the log has shown of a master key's server share.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +23,7 @@ pub(super) struct CustomerAnomalyDetector {
     /// By customer and master key.
     server_shares: BTreeMap<(String, String), ServerShareStatus>,
     /// The customer that was added last, and the generation that its first signing keys share with that entry.
-    newest: Option<(String, Option<u64>)>,
+    newest: Option<(String, u64)>,
 }
 
 impl CustomerAnomalyDetector {
@@ -33,49 +31,64 @@ impl CustomerAnomalyDetector {
     pub(super) fn apply(
         &mut self,
         entry: &LogEntry<'_>,
-        fields: &Map<String, Value>,
-    ) -> Option<(&'static str, String)> {
-        let field = |name| field_text(fields, name);
-
-        let (rule, what) = match entry.event {
-            Some(EventName::CustomerAdded) => {
-                self.newest = Some((field("customer"), entry.generation()));
+        event: &AuditEvent,
+    ) -> Option<(AnomalyRule, String)> {
+        let (rule, customer, what) = match event {
+            AuditEvent::CustomerAdded(change) => {
+                self.newest = Some((change.customer.clone(), change.generation));
                 return None;
             }
-            Some(EventName::MasterKeyCreated) => {
-                let share = if fields.contains_key("split") {
-                    ServerShareStatus::FromSplit
-                } else {
-                    ServerShareStatus::Awaited
+            AuditEvent::MasterKeyCreated {
+                change, key, split, ..
+            } => {
+                let share = match split {
+                    Some(_) => ServerShareStatus::FromSplit,
+                    None => ServerShareStatus::Awaited,
                 };
-                let master_key = (field("customer"), field("key"));
-                self.server_shares.insert(master_key, share);
+                self.server_shares
+                    .insert((change.customer.clone(), key.clone()), share);
                 return None;
             }
-            Some(EventName::ServerShare) => ("server-share", self.record_fetch(entry, fields)?),
-            Some(EventName::RevocationLifted) => {
-                let what = format!("signing key {} lifted a revocation", field("keyid"));
-                ("lift", what)
+            AuditEvent::ServerShare { request } => {
+                let what = self.record_fetch(entry, request)?;
+                (AnomalyRule::ServerShare, &request.customer, what)
             }
-            Some(EventName::KeyAdded)
-                if self.newest != Some((field("customer"), entry.generation())) =>
-            {
-                ("signing-key", new_signing_key(fields))
+            AuditEvent::RevocationLifted { request, .. } => {
+                let what = format!("signing key {} lifted a revocation", request.keyid);
+                (AnomalyRule::Lift, &request.customer, what)
+            }
+            AuditEvent::KeyAdded {
+                change,
+                keyid,
+                roles,
+                signed_by,
+                approved_by,
+                ..
+            } if self.newest != Some((change.customer.clone(), change.generation)) => {
+                let roles = roles.join(", ");
+                let mut what = format!("new signing key {keyid} with the roles {roles}");
+                if let Some(signer) = signed_by {
+                    what += &format!("; requested by signing key {signer}");
+                }
+                if !approved_by.is_empty() {
+                    what += &format!("; approved by {}", approved_by.join(", "));
+                }
+                (AnomalyRule::SigningKey, &change.customer, what)
             }
             _ => return None,
         };
 
-        Some((rule, format!("{}: {what}", field("customer"))))
+        Some((rule, format!("{customer}: {what}")))
     }
 
     /// Describes a fetch of a server share, unless the log shows that it is the one that the customer needs.
     fn record_fetch(
         &mut self,
         entry: &LogEntry<'_>,
-        fields: &Map<String, Value>,
+        request: &IssuanceRequestFields,
     ) -> Option<String> {
-        let key = field_text(fields, "key");
-        let master_key = (field_text(fields, "customer"), key.clone());
+        let IssuanceRequestFields { key, keyid, .. } = request;
+        let master_key = (request.customer.clone(), key.clone());
         let before = self.server_shares.get(&master_key).copied();
 
         if !matches!(before, Some(ServerShareStatus::Fetched { .. })) {
@@ -98,27 +111,8 @@ impl CustomerAnomalyDetector {
                 .to_owned(),
         };
 
-        let keyid = field_text(fields, "keyid");
         Some(format!(
             "signing key {keyid} fetched the server share of {key}{why}"
         ))
     }
-}
-
-fn new_signing_key(fields: &Map<String, Value>) -> String {
-    let mut what = format!(
-        "new signing key {} with the roles {}",
-        field_text(fields, "keyid"),
-        field_text(fields, "roles")
-    );
-
-    for (name, label) in [
-        ("signed_by", "requested by signing key"),
-        ("approved_by", "approved by"),
-    ] {
-        if fields.contains_key(name) {
-            what += &format!("; {label} {}", field_text(fields, name));
-        }
-    }
-    what
 }

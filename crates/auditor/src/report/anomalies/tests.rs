@@ -1,7 +1,5 @@
-use audit::AuditEvent;
-
-use super::super::facts::{ReportFacts, ReportPeriod};
-use super::super::testing::{each_entry, event, november_facts};
+use super::super::testing::{event, facts_of_days, november_facts};
+use super::super::{ReportFacts, ReportPeriod};
 use super::*;
 
 const INIT: &str = r#"{"event":"ceremony-init","authority":"0707070707070707070707070707070707070707070707070707070707070707",
@@ -9,10 +7,10 @@ const INIT: &str = r#"{"event":"ceremony-init","authority":"07070707070707070707
 const ANCHOR: &str = r#"{"event":"anchor-added","directory":"/mnt/anchor"}"#;
 const STOP: &str = r#"{"event":"stop","reason":"signal"}"#;
 const HSMS: &str = concat!(
-    include_str!("../../../../../crates/audit/tests/vectors/hsms.ndjson"),
-    include_str!("../../../../../crates/audit/tests/vectors/hsm-changes.ndjson"),
-    include_str!("../../../../../crates/audit/tests/vectors/hsm-gone.ndjson"),
-    include_str!("../../../../../crates/audit/tests/vectors/hsm-reclaimed.ndjson"),
+    include_str!("../../../../audit/tests/vectors/hsms.ndjson"),
+    include_str!("../../../../audit/tests/vectors/hsm-changes.ndjson"),
+    include_str!("../../../../audit/tests/vectors/hsm-gone.ndjson"),
+    include_str!("../../../../audit/tests/vectors/hsm-reclaimed.ndjson"),
 );
 
 fn start(binary: u8, config: u8) -> String {
@@ -103,7 +101,7 @@ fn rules(events: &[&str]) -> Vec<&'static str> {
 
 fn rules_of(events: impl IntoIterator<Item = (u64, AuditEvent)>) -> Vec<&'static str> {
     let found = november_facts(events).findings;
-    found.rows().map(|one| one.first.rule).collect()
+    found.rows().map(|one| one.first.rule.name()).collect()
 }
 
 /// The rules triggered by one list of entries per day, starting on the first of the month. Each day has an identity of
@@ -146,11 +144,11 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
     let accepted = share("accepted");
     let good = drill("good");
     let failed = drill("failed");
-    let keys = include_str!("../../../../../crates/audit/tests/vectors/keys.ndjson");
-    let powers = include_str!("../../../../../crates/audit/tests/vectors/powers.ndjson");
-    let recovery = include_str!("../../../../../crates/audit/tests/vectors/recovery.ndjson");
-    let shards = include_str!("../../../../../crates/audit/tests/vectors/shards.ndjson");
-    let splits = include_str!("../../../../../crates/audit/tests/vectors/splits.ndjson");
+    let keys = include_str!("../../../../audit/tests/vectors/keys.ndjson");
+    let powers = include_str!("../../../../audit/tests/vectors/powers.ndjson");
+    let recovery = include_str!("../../../../audit/tests/vectors/recovery.ndjson");
+    let shards = include_str!("../../../../audit/tests/vectors/shards.ndjson");
+    let splits = include_str!("../../../../audit/tests/vectors/splits.ndjson");
     let restored = vector(keys, "restored");
     let backup = vector(keys, "backup-made");
     let recovered = vector(recovery, "ceremony-recover");
@@ -266,9 +264,9 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
     }
     // The other rules have tests of their own.
     let tested = cases.map(|(rule, ..)| rule);
-    let rest: Vec<_> = RULES
+    let rest: Vec<_> = AnomalyRule::ALL
         .iter()
-        .map(|(name, _)| *name)
+        .map(|rule| rule.name())
         .filter(|name| !tested.contains(name))
         .collect();
     assert_eq!(
@@ -327,12 +325,13 @@ fn a_change_of_hsms_is_listed_once_whether_or_not_it_is_committed() {
     let [opened, closed, added] =
         ["hsm-change-opened", "hsm-change-closed", "hsm-added"].map(|name| vector(HSMS, name));
     let restart = start(1, 1);
-    let listed = |log: &[(u64, &str)]| -> Vec<Value> {
+    let listed = |log: &[(u64, &str)]| -> Vec<String> {
         let facts = november_facts(log.iter().map(|(day, text)| (day * 24, event(text))));
-        let json = facts.findings.to_json();
-        let rows = json.as_array().unwrap().iter();
-        rows.filter(|row| row["rule"] == "hsm-change")
-            .map(|row| row["what"].clone())
+        facts
+            .findings
+            .rows()
+            .filter(|row| row.first.rule == AnomalyRule::HsmChange)
+            .map(|row| row.describe())
             .collect()
     };
     let open = "user 1000 opened a change to add HSM 8a4b1c2d, and the log shows no commit";
@@ -365,18 +364,33 @@ fn a_share_that_is_fetched_again_and_a_resumed_customer_are_listed() {
 
 #[test]
 fn an_enrolment_from_before_the_period_counts() {
-    let day = |day: u8| format!("2026-11-{day}T00:00:00.000Z").parse().unwrap();
-    let mut facts = ReportFacts::new(ReportPeriod::new(day(10), day(12)).unwrap());
     let fetches = [0, 10 * 24].map(|hour| (hour, event(&client_shares(1)[0])));
-    each_entry(fetches, |entry| facts.apply(entry));
+    let facts = facts_of_days(9..11, fetches);
 
     assert_eq!((facts.entries, facts.findings.count()), (1, 1));
 }
 
 #[test]
-fn every_rule_has_a_name_of_its_own() {
-    let mut names: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();
-    names.sort_unstable();
-    names.dedup();
-    assert_eq!(names.len(), RULES.len());
+fn an_entry_that_lacks_a_field_is_a_finding() {
+    let bytes =
+        br#"{"event":"hsm-added","hsm":"b2","index":7,"time":"2026-11-20T18:48:00.123Z","v":1}"#;
+    let entry = audit::entry::decode(bytes).unwrap().into_entry(0);
+    let mut facts = ReportFacts::new(ReportPeriod::with_defaults(None, None, entry.time).unwrap());
+    facts.apply(&entry);
+
+    let found = Vec::from_iter(facts.findings.rows().map(|row| row.describe()));
+    assert_eq!(
+        found,
+        ["this hsm-added entry is malformed, so no rule could check it"]
+    );
+}
+
+#[test]
+fn revoked_identities_in_a_request_for_permits_count_as_refusals() {
+    let tags = vec![format!("\"{}\"", "2e".repeat(32)); 10].join(",");
+    let entry = permits(3)[0].replace(r#""days":1"#, &format!(r#""days":2,"revoked":[{tags}]"#));
+    let facts = november_facts([(0, event(&entry))]);
+
+    let found = Vec::from_iter(facts.findings.rows().map(|row| row.describe()));
+    assert_eq!(found, ["acme: 10 refused, 6 issued"]);
 }

@@ -1,71 +1,9 @@
-//! Where each event appears on the page, and with what text.
+//! The column "details" of a listed entry. It works on JSON, so that it also shows the events of a later version.
 
-use audit::{EventName, Timestamp};
+use audit::{OperatorIdentity, Timestamp};
+use auditor::report::format_time;
+use serde::Deserialize;
 use serde_json::{Map, Value};
-
-use super::html::format_time;
-
-/// The parts of the page that are made of entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ReportSection {
-    /// Counted by day and customer.
-    Activity(ActivityCounter),
-    /// Counted by day, customer and problem.
-    Refusals,
-    /// Counted by user.
-    Backups,
-    Unlocks,
-    Ceremonies,
-    Hsms,
-    Changes,
-    Service,
-    /// Written by a later version, but still listed.
-    Unknown,
-}
-
-/// The daily total to which an event adds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ActivityCounter {
-    ClientShares,
-    ServerShares,
-    Permits,
-    Revocations,
-    Lifts,
-}
-
-impl ReportSection {
-    /// The section in which an event appears. Every event in the schema has one.
-    pub(super) fn from_event(event: Option<EventName>) -> Self {
-        use EventName::*;
-
-        let Some(event) = event else {
-            return Self::Unknown;
-        };
-        match event {
-            ClientShare => Self::Activity(ActivityCounter::ClientShares),
-            ServerShare => Self::Activity(ActivityCounter::ServerShares),
-            TimePermits => Self::Activity(ActivityCounter::Permits),
-            IdentityRevoked => Self::Activity(ActivityCounter::Revocations),
-            RevocationLifted => Self::Activity(ActivityCounter::Lifts),
-            Refused | RefusalCounts => Self::Refusals,
-            BackupMade => Self::Backups,
-            SessionOpened | SessionExtended | SessionClosed | UnlockShare | Unlocked
-            | UnlockFailed | Locked => Self::Unlocks,
-            CeremonyInit | CeremonyRecover | ReshareOpened | ReshareConsent | ReshareKey
-            | ReshareConfirmed | ReshareWaiver | ReshareClosed | Reshared | Drill
-            | DrillOverdue | Restored => Self::Ceremonies,
-            HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved
-            | HsmDeclaredGone | SealKeyDestroyed | AdminPinUsed | AdminRenewed | UserPinReset
-            | HsmReclaimed => Self::Hsms,
-            CustomerAdded | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded
-            | KeyRevoked | MasterKeyCreated | MasterKeyRetired | SplitJoined | SplitSigned
-            | SplitClosed | SplitDealt | SplitFinished | ChangeRecovered => Self::Changes,
-            Start | StartRefused | ConfigReloaded | Stop | AnchorAdded | LogRepaired
-            | LogUnblocked | UnsignedFound | LogKeyExported | ShardOpened | ClockFault
-            | ClockConfirmed | Outage => Self::Service,
-        }
-    }
-}
 
 /// How a field is displayed.
 #[derive(Clone, Copy)]
@@ -168,8 +106,8 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
         }
     }
 
-    if fields.contains_key("operator") {
-        text.push(format!("by {}", describe_operator(fields)));
+    if let Ok(operator) = OperatorIdentity::deserialize(fields) {
+        text.push(format!("by {operator}"));
     }
     if let (Some(Value::Object(before)), Some(Value::Object(after))) =
         (fields.get("before"), fields.get("after"))
@@ -178,15 +116,6 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
     }
 
     text.join("; ")
-}
-
-/// Who ran the command of an entry: `user 0`, or `user 0 (claims login uid 1001)`.
-pub(super) fn describe_operator(fields: &Map<String, Value>) -> String {
-    let uid = fields.get("operator").map(plain_text).unwrap_or_default();
-    match fields.get("claimed_login_uid") {
-        Some(claimed) => format!("user {uid} (claims login uid {})", plain_text(claimed)),
-        None => format!("user {uid}"),
-    }
 }
 
 /// The threshold and the members of a split. `names` has the operator's names for the members, in the proposal's order.
@@ -250,7 +179,7 @@ fn is_empty(value: &Value) -> bool {
 }
 
 /// A value without JSON's quotes and brackets.
-pub(super) fn plain_text(value: &Value) -> String {
+fn plain_text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Array(items) => items.iter().map(plain_text).collect::<Vec<_>>().join(", "),
@@ -268,21 +197,6 @@ pub(super) fn plain_text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_event_of_the_schema_has_its_place() {
-        for event in audit::AuditEvent::NAMES {
-            assert_ne!(
-                ReportSection::from_event(EventName::parse(event)),
-                ReportSection::Unknown,
-                "{event}"
-            );
-        }
-        assert_eq!(
-            ReportSection::from_event(EventName::parse("of-a-later-version")),
-            ReportSection::Unknown
-        );
-    }
 
     #[test]
     fn the_details_are_words_times_and_what_a_policy_was_before() {

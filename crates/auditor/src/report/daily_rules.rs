@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::anomalies::Anomaly;
-use super::facts::{ActivityByDay, ActivityMetric, DailyActivity};
+use super::{ActivityByDay, ActivityMetric, Anomaly, AnomalyRule, DailyActivity};
 
 /// How many days it takes to know what is usual.
-pub(super) const MIN_BASELINE_DAYS: usize = 5;
+pub const MIN_BASELINE_DAYS: usize = 5;
 /// A day stands out if it has more than this multiple of the usual number.
 const BURST_FACTOR: u64 = 5;
 
@@ -51,7 +50,7 @@ pub(super) fn find_anomalies(
                         "{count} {}, compared with {usual} on a typical day",
                         kind.name
                     );
-                    report("burst", *day, what);
+                    report(AnomalyRule::Burst, *day, what);
                 }
             }
         }
@@ -61,10 +60,10 @@ pub(super) fn find_anomalies(
             let refused = issued.refused;
             if refused > issued.total() {
                 let what = format!("{refused} refused, {} issued", issued.total());
-                report("many-refused", *day, what);
+                report(AnomalyRule::ManyRefused, *day, what);
             } else if let Some(usual) = usual.filter(|usual| stands_out(refused, *usual)) {
                 let what = format!("{refused} refused, compared with {usual} on a typical day");
-                report("many-refused", *day, what);
+                report(AnomalyRule::ManyRefused, *day, what);
             }
         }
     }
