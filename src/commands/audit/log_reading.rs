@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, LogEntry, ReadProgress, SHARD_RETENTION_DAYS, VerifierKey};
-use auditor::{LogVerifyError, OutdatedCheckpoint, SignedEntries};
+use auditor::{
+    LogVerifyError, LogVerifyOptions, LogVerifyReport, OutdatedCheckpoint, SignedEntries,
+};
 use base::{Error, ExitKind, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -16,7 +18,7 @@ use super::seen_checkpoints;
 const PROGRESS_FROM_BYTES: u64 = 64 << 20;
 
 /// Describes what is missing if the log's earlier shards are absent, and the remedy.
-pub(super) fn describe_missing_shards(report: &auditor::LogVerifyReport) -> [String; 2] {
+pub(super) fn describe_missing_shards(report: &LogVerifyReport) -> [String; 2] {
     let young =
         format!("earlier shards, closed less than {SHARD_RETENTION_DAYS} days before the end");
     [
@@ -61,6 +63,27 @@ pub(super) fn read_error_with(given: &[PathBuf]) -> impl Fn(LogVerifyError) -> E
 
 pub(super) fn read_error(error: LogVerifyError) -> Error {
     read_error_with(&[])(error)
+}
+
+/// Verifies a log, or its entries after the checkpoint `from`, and shows progress on a long one.
+pub(super) fn verify_with_progress(
+    log: &Path,
+    key: &VerifierKey,
+    known: &[(PathBuf, Checkpoint)],
+    from: Option<(PathBuf, Checkpoint)>,
+    shards: &[PathBuf],
+) -> Result<LogVerifyReport, LogVerifyError> {
+    let mut bar = VerifyProgressBar::default();
+    let mut progress = |progress: ReadProgress| bar.update(progress);
+    let options = LogVerifyOptions {
+        known: known.to_vec(),
+        from,
+        shards: shards.to_vec(),
+        progress: Some(&mut progress),
+    };
+    let outcome = auditor::verify(log, key, options);
+    bar.clear();
+    outcome
 }
 
 /// Opens the signed entries, up to the latest checkpoint: either the log's own or one seen earlier.

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, ReadProgress, Timestamp, TreeHead};
-use auditor::{CosignatureError, ImpossibleEntry, LogVerifyError, LogVerifyOptions, WitnessKey};
+use audit::{Checkpoint, Timestamp, TreeHead};
+use auditor::{CosignatureError, ImpossibleEntry, LogVerifyError, LogVerifyReport, WitnessKey};
 use base::plural::{pluralise, pluralise_with};
 use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
@@ -14,8 +14,8 @@ use super::entry_counts::{describe_signed, entries};
 use super::json_path::lossy_path;
 use super::log_location::LogLocationArgs;
 use super::log_reading::{
-    OUTDATED, VerifyProgressBar, describe_missing_shards, describe_outdated, ensure_plausible,
-    is_log_at_fault, read_error_with,
+    OUTDATED, describe_missing_shards, describe_outdated, ensure_plausible, is_log_at_fault,
+    read_error_with, verify_with_progress,
 };
 use super::{seen_checkpoints, witness};
 
@@ -61,18 +61,7 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
     let witnesses = args.witness.iter().map(|path| witness::read_witness(path));
     let witnesses: Vec<WitnessKey> = witnesses.collect::<Result<_>>()?;
 
-    let mut bar = VerifyProgressBar::default();
-    let mut progress = |progress: ReadProgress| bar.update(progress);
-    let options = LogVerifyOptions {
-        known: known.clone(),
-        from,
-        shards: args.shard.clone(),
-        progress: Some(&mut progress),
-    };
-    let outcome = auditor::verify(&log, &key, options);
-    bar.clear();
-
-    let mut report = match outcome {
+    let report = match verify_with_progress(&log, &key, &known, from, &args.shard) {
         Ok(report) => report,
         Err(error) => {
             if is_json() && is_log_at_fault(&error, &args.shard) {
@@ -95,7 +84,35 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
     let outcome =
         ensure_plausible(report.impossible_count).and(args.restores.ensure_cover(&seen.ended));
 
+    let verification = Verification {
+        report,
+        is_verified: outcome.is_ok(),
+        is_continued,
+        witnessed,
+        accepted,
+    };
     if is_json() {
+        print_json(&verification.into_json()?)?;
+    } else {
+        verification.print();
+    }
+    outcome
+}
+
+/// What the command has found in a log whose entries are the signed ones.
+struct Verification<'a> {
+    report: LogVerifyReport,
+    /// Whether the history is also possible, and replaces no other log without an accepted restore.
+    is_verified: bool,
+    /// Whether only the entries after `--from` were read.
+    is_continued: bool,
+    witnessed: Vec<CosignatureSummary>,
+    accepted: Vec<EndedLogComparison<'a>>,
+}
+
+impl Verification<'_> {
+    fn into_json(self) -> Result<Value> {
+        let mut report = self.report;
         report.underived_tile = report.underived_tile.as_deref().map(lossy_path);
         if let Some(outdated) = &mut report.outdated {
             outdated.newer = lossy_path(&outdated.newer);
@@ -103,25 +120,53 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
 
         let mut fields =
             serde_json::to_value(&report).map_err(|error| Error::new(ExitKind::Failed, error))?;
-        fields["verified"] = outcome.is_ok().into();
-        if !witnessed.is_empty() {
-            fields["witnessed"] = witnessed.iter().map(CosignatureSummary::to_json).collect();
+        fields["verified"] = self.is_verified.into();
+        if !self.witnessed.is_empty() {
+            fields["witnessed"] = self
+                .witnessed
+                .iter()
+                .map(CosignatureSummary::to_json)
+                .collect();
         }
-        if !accepted.is_empty() {
-            fields["accepted"] = accepted.iter().map(EndedLogComparison::to_json).collect();
+        if !self.accepted.is_empty() {
+            fields["accepted"] = self
+                .accepted
+                .iter()
+                .map(EndedLogComparison::to_json)
+                .collect();
         }
-
-        print_json(&fields)?;
-        return outcome;
+        Ok(fields)
     }
 
-    let read = entries(report.size - report.begin);
-    let verdict = if outcome.is_ok() {
-        "verified:"
-    } else {
-        "read:"
-    };
-    println!("{verdict:<9} {read} of {}", report.origin);
+    fn print(&self) {
+        let report = &self.report;
+        let read = entries(report.size - report.begin);
+        let verdict = if self.is_verified {
+            "verified:"
+        } else {
+            "read:"
+        };
+        println!("{verdict:<9} {read} of {}", report.origin);
+
+        print_extent(report);
+        match report.seen {
+            0 if self.is_continued => {}
+            0 => println!(
+                "seen:     no earlier checkpoint (--seen), so truncation would go unnoticed"
+            ),
+            1 => println!("seen:     1 earlier checkpoint is part of this log"),
+            seen => println!("seen:     {seen} earlier checkpoints are part of this log"),
+        }
+        self.accepted.iter().for_each(EndedLogComparison::print);
+        for CosignatureSummary { name, size, time } in &self.witnessed {
+            println!("witness:  {} by {name} at {time}", entries(*size));
+        }
+        print_doubts(report);
+    }
+}
+
+/// Prints which entries and tiles were read, and which checkpoint covers them.
+fn print_extent(report: &LogVerifyReport) {
     if let (Some(first), Some(last)) = (report.first, report.last) {
         println!("from {first} to {last}");
     }
@@ -133,13 +178,12 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         );
     }
     if report.lacks_shards {
-        let [what, remedy] = describe_missing_shards(&report);
+        let [what, remedy] = describe_missing_shards(report);
         println!("MISSING:  {what}");
         println!("          {remedy}");
     }
 
     match report.tiles {
-        Some(1) => println!("tiles:    1 file matches the entries"),
         Some(tiles) => println!(
             "tiles:    {} the entries",
             pluralise_with(tiles, "file matches", "files match")
@@ -160,18 +204,10 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
         println!("OLDER:    {}", describe_outdated(outdated));
         println!("          {OUTDATED}");
     }
+}
 
-    match report.seen {
-        0 if is_continued => {}
-        0 => println!("seen:     no earlier checkpoint (--seen), so truncation would go unnoticed"),
-        1 => println!("seen:     1 earlier checkpoint is part of this log"),
-        seen => println!("seen:     {seen} earlier checkpoints are part of this log"),
-    }
-    accepted.iter().for_each(EndedLogComparison::print);
-    for CosignatureSummary { name, size, time } in &witnessed {
-        println!("witness:  {} by {name} at {time}", entries(*size));
-    }
-
+/// Prints what the signatures do not vouch for, and the entries that cannot have happened.
+fn print_doubts(report: &LogVerifyReport) {
     for found in &report.found_unsigned {
         let count = entries(found.end - found.start);
         println!(
@@ -204,8 +240,6 @@ pub(super) fn verify(args: AuditVerifyArgs) -> Result {
     for ImpossibleEntry { index, time, what } in &report.impossible {
         println!("IMPOSSIBLE: entry {index}, {time}: {what}");
     }
-
-    outcome
 }
 
 /// The largest checkpoint that a witness cosigned.
@@ -262,37 +296,29 @@ fn largest_cosigned(
 /// The `--json` output of a failed verification. The error also goes to standard error as text.
 fn failure_json(error: &LogVerifyError) -> Value {
     let mut fields = json!({ "verified": false, "error": error.to_string() });
-    match error {
-        LogVerifyError::BadEntry(bad) => {
-            fields["path"] = bad.path.display().to_string().into();
-            fields["index"] = bad.index.into();
-            fields["offset"] = bad.offset.into();
-        }
+    let (path, index, offset) = match error {
+        LogVerifyError::BadEntry(bad) => (&bad.path, bad.index, bad.offset),
         LogVerifyError::Rewritten {
+            path,
             index,
             offset,
-            path,
             ..
-        } => {
-            fields["path"] = path.display().to_string().into();
-            fields["index"] = (*index).into();
-            fields["offset"] = (*offset).into();
-        }
+        } => (path, *index, *offset),
         LogVerifyError::Disputed {
+            path,
             entries,
             offset,
-            path,
             ..
-        } => {
-            fields["path"] = path.display().to_string().into();
-            fields["index"] = entries.start.into();
-            fields["offset"] = (*offset).into();
-        }
+        } => (path, entries.start, *offset),
         LogVerifyError::Tile(tile) | LogVerifyError::ArchivedTile(tile) => {
-            fields["path"] = tile.path().display().to_string().into();
+            fields["path"] = json!(lossy_path(tile.path()));
+            return fields;
         }
-        _ => {}
-    }
+        _ => return fields,
+    };
 
+    fields["path"] = json!(lossy_path(path));
+    fields["index"] = index.into();
+    fields["offset"] = offset.into();
     fields
 }

@@ -13,11 +13,9 @@ mod testing;
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Clock, ReadProgress, SystemClock, Timestamp, TreeHead, VerifierKey};
+use audit::{Checkpoint, Clock, SystemClock, Timestamp, TreeHead, VerifierKey};
 use auditor::report::{FindingRow, ReportFacts, ReportPeriod, format_time};
-use auditor::{
-    LogVerifyError, LogVerifyOptions, LogVerifyReport, SignedEntries, UnverifiedEntries,
-};
+use auditor::{LogVerifyError, LogVerifyReport, SignedEntries, UnverifiedEntries};
 use base::files::{self, FileVisibility};
 use base::plural::{pluralise, pluralise_with};
 use base::{Error, ExitKind, Result};
@@ -30,8 +28,8 @@ use super::filter::{parse_first_day, parse_last_day};
 use super::json_path::lossy_path;
 use super::log_location::LogLocationArgs;
 use super::log_reading::{
-    OUTDATED, VerifyProgressBar, describe_missing_shards, describe_outdated, ensure_plausible,
-    is_log_at_fault, outdated_fields, read_error, read_error_with,
+    OUTDATED, describe_missing_shards, describe_outdated, ensure_plausible, is_log_at_fault,
+    outdated_fields, read_error, read_error_with, verify_with_progress,
 };
 use super::{entry_counts, seen_checkpoints};
 
@@ -127,7 +125,6 @@ pub(super) fn report(args: AuditReportArgs) -> Result {
 
     let heading = ReportHeading {
         origin: key.origin().to_string(),
-        days: period.days(),
         generated: SystemClock.now().wall,
         verifier_key: key.to_file(),
         verdict,
@@ -191,18 +188,7 @@ fn verify_and_collect(
     known: Vec<(PathBuf, Checkpoint)>,
     facts: &mut ReportFacts,
 ) -> Result<(LogVerifyReport, u64), LogVerifyError> {
-    let mut bar = VerifyProgressBar::default();
-    let mut progress = |progress: ReadProgress| bar.update(progress);
-    let options = LogVerifyOptions {
-        known: known.clone(),
-        shards: shards.to_vec(),
-        progress: Some(&mut progress),
-        ..LogVerifyOptions::default()
-    };
-    let report = auditor::verify(log, key, options);
-    bar.clear();
-
-    let report = report?;
+    let report = verify_with_progress(log, key, &known, None, shards)?;
     facts.record_impossible(&report.impossible, report.impossible_count);
 
     let mut entries = SignedEntries::open(log, key, shards)?.with_seen(known);

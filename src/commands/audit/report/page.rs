@@ -27,7 +27,6 @@ const STYLE: PreEscaped<&str> = PreEscaped(include_str!("page.css"));
 pub(super) struct ReportHeading<'a> {
     /// The log's name.
     pub(super) origin: String,
-    pub(super) days: Vec<String>,
     pub(super) generated: Timestamp,
     /// The text of `authority.vkey`.
     pub(super) verifier_key: String,
@@ -72,15 +71,16 @@ impl RenderedSection {
 
 /// Writes the page.
 pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String {
-    let first = heading.days.first().map_or("", String::as_str);
-    let last = heading.days.last().map_or("", String::as_str);
+    let days = facts.period.days();
+    let first = days.first().map_or("", String::as_str);
+    let last = days.last().map_or("", String::as_str);
     let title = html! {
         "Audit report"
         @if let Some(name) = &facts.name { " of " (UntrustedText(name)) }
         ", " (first) " to " (last)
     };
     let opening = [
-        findings(&heading.days, facts),
+        findings(&days, facts),
         RenderedSection {
             id: "powers",
             title: "Who holds which power",
@@ -135,7 +135,7 @@ pub(super) fn render(heading: &ReportHeading<'_>, facts: &ReportFacts) -> String
 
 /// The sections after the findings and the powers, in the order of the auditor's guide: changes, routine, then hashes.
 fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSection> {
-    let days = &heading.days;
+    let days = &facts.period.days();
     let is_whole = coverage::unknown_time(facts).is_none();
     let or_unknown = |none| {
         if is_whole {

@@ -57,19 +57,7 @@ fn every_event_of_the_schema_is_told_in_its_section() {
 
     let facts = november_facts(events.into_values().map(|event| (0, event)));
     assert_eq!(facts.entries, all.len() as u64);
-    let heading = ReportHeading {
-        generated: Timestamp::from_unix_millis(0),
-        verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
-        origin: "dta/07".to_owned(),
-        days: vec!["2026-11-01".to_owned(); 30],
-        accepted: &[],
-        verdict: LogVerdict::Verified {
-            checked: Vec::new(),
-            notes: Vec::new(),
-            missing: None,
-        },
-    };
-    let page = render(&heading, &facts);
+    let page = page_of(&facts);
     let told = |id: &str, what: &str| {
         let (_, rest) = page.split_once(&format!("<section id=\"{id}\">")).unwrap();
         rest.split_once("</section>").unwrap().0.contains(what)
@@ -219,7 +207,6 @@ fn page_of(facts: &ReportFacts) -> String {
         generated: Timestamp::from_unix_millis(0),
         verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
         origin: "dta/07".to_owned(),
-        days: vec!["2026-11-01".to_owned(); 30],
         accepted: &[],
         verdict: LogVerdict::Verified {
             checked: Vec::new(),
