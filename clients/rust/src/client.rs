@@ -364,9 +364,12 @@ impl Client {
             .collect())
     }
 
-    /// Sends one round of a split to a D-TA, for `dta request split`. Returns the body of the verified reply.
-    #[doc(hidden)]
-    pub async fn split_round(&self, name: &str, body: Vec<u8>) -> Result<Vec<u8>, ClientError> {
+    /// Sends one round of a split to a D-TA. Returns the body of the verified reply.
+    pub(crate) async fn split_round(
+        &self,
+        name: &str,
+        body: Vec<u8>,
+    ) -> Result<Vec<u8>, ClientError> {
         let CallTarget { dta, auth, .. } = &self
             .plan_signed(DtaSelection::One(name), KeySelection::Only)?
             .targets[0];

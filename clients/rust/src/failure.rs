@@ -1,11 +1,21 @@
 //! Maps a failed request to an exit code, for the program's own commands.
 
-use base::error::error_chain;
+use base::error::{conflict, error_chain};
 use base::{Error, ExitKind};
 use wire::ProblemType;
 
 use crate::config::ConfigError;
-use crate::{ClientError, DtaError, LogConsistencyError};
+use crate::{
+    ClientError, DtaAnswer, DtaError, LogConsistencyError, MAX_SYNCED, RevocationSyncReport,
+};
+
+/// A failed call whose message is replaced. People see only the new message, but a program can still examine the call.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct RewordedCallError {
+    pub message: String,
+    pub call: ClientError,
+}
 
 /// A configuration that cannot be used.
 pub fn from_config_error(error: ConfigError) -> Error {
@@ -25,11 +35,50 @@ pub fn from_client_error(error: ClientError) -> Error {
     let exit = exit_code(&error);
     match &error {
         ClientError::Dta { source, .. } if cannot_be_signed(source) => {
-            Error::new(exit, format!("{error} {source}"))
+            let message = format!("{error} {source}");
+            Error::new(
+                exit,
+                RewordedCallError {
+                    message,
+                    call: error,
+                },
+            )
         }
         _ => Error::new(exit, error),
     }
     .with_remedy(remedy)
+}
+
+/// The answers of the D-TAs that succeeded, and the first failure.
+pub fn partition_answers<T>(answers: Vec<DtaAnswer<T>>) -> (Vec<(String, T)>, Option<ClientError>) {
+    let mut done = Vec::new();
+    let mut first = None;
+    for (dta, answer) in answers {
+        match answer {
+            Ok(answer) => done.push((dta, answer)),
+            Err(error) => first = first.or(Some(error)),
+        }
+    }
+    (done, first)
+}
+
+/// Fails unless, after this sync, every D-TA has all the revocations that any lists.
+pub fn ensure_synced(
+    answers: Vec<DtaAnswer<RevocationSyncReport>>,
+) -> Result<Vec<(String, RevocationSyncReport)>, Error> {
+    let (done, error) = partition_answers(answers);
+    if done.iter().any(|(_, synced)| synced.withheld > 0) {
+        let left_out = done
+            .iter()
+            .filter(|(_, synced)| synced.is_left_out)
+            .map(|(dta, _)| dta.as_str());
+        let left_out = Vec::from_iter(left_out).join(" and ");
+        return Err(conflict(format!("the lists have more than {MAX_SYNCED} revocations together, so the list of {left_out} was not synchronised"))
+            .remedy_is("one D-TA may be reporting false revocations: compare the lists with `dta request revocations`; if \
+                they are right, pass --force"));
+    }
+
+    error.map_or(Ok(done), |error| Err(from_client_error(error)))
 }
 
 /// A failed call and its causes on one line, for a status or a log.

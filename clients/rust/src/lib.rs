@@ -52,6 +52,8 @@ pub mod failure;
 mod group;
 mod group_call;
 mod key_combinations;
+#[doc(hidden)]
+pub mod key_split;
 mod log_acceptance;
 mod log_follower;
 pub mod mpin_id;

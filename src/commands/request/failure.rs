@@ -5,7 +5,8 @@ use std::fmt;
 use std::io::ErrorKind;
 
 use base::{Error, ExitKind};
-pub(crate) use client::failure::{from_config_error, is_final};
+use client::failure::RewordedCallError;
+pub(crate) use client::failure::{from_client_error as client, from_config_error, is_final};
 use client::{ClientError, DtaError};
 use serde::Serialize;
 use wire::ProblemType;
@@ -33,6 +34,9 @@ impl FailureDetails {
         if let Some(call) = error.downcast_ref::<ClientError>() {
             return Self::from_call(call);
         }
+        if let Some(reworded) = error.downcast_ref::<RewordedCallError>() {
+            return Self::from_call(&reworded.call);
+        }
         if let Some(cause) = error.source().and_then(|it| it.downcast_ref::<Error>()) {
             return Self::from_error(cause);
         }
@@ -43,7 +47,7 @@ impl FailureDetails {
         }
     }
 
-    pub(super) fn from_call(error: &ClientError) -> Self {
+    fn from_call(error: &ClientError) -> Self {
         match error {
             ClientError::Dta { dta, source } => Self {
                 dta: Some(dta.clone()),
@@ -110,8 +114,8 @@ impl FailureDetails {
         }
     }
 
-    /// Attaches the details to an error whose message replaces that of the call. People see no difference.
-    pub(super) fn attach(self, shown: Error) -> Error {
+    /// Attaches the details to an error. People see no difference.
+    fn attach(self, shown: Error) -> Error {
         let exit = shown.exit();
         let remedy = shown.remedy().map(str::to_owned);
         Error::new(
@@ -123,16 +127,6 @@ impl FailureDetails {
         )
         .with_remedy(remedy)
     }
-}
-
-/// The error for a call that failed.
-pub(crate) fn client(error: ClientError) -> Error {
-    let details = FailureDetails::from_call(&error);
-    let shown = client::failure::from_client_error(error);
-    if shown.downcast_ref::<ClientError>().is_some() {
-        return shown;
-    }
-    details.attach(shown)
 }
 
 /// Names the D-TA that an error is about.

@@ -1,9 +1,10 @@
 //! `dta request revoke | lift | revocations`.
 
 use base::Result;
-use base::error::{conflict, error_chain};
+use base::error::error_chain;
 use cli_support::output::is_json;
 use cli_support::terminal_io;
+use client::failure::{ensure_synced, partition_answers};
 use client::{Client, ClientError, DtaAnswer, DtaGroup, MAX_SYNCED, RevocationSyncReport};
 use serde_json::json;
 use wire::ProblemType;
@@ -143,32 +144,9 @@ fn revocation_objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Valu
     done.iter().map(object).collect()
 }
 
-/// Syncs the lists, and passes the results to `on_synced`. Fails unless every D-TA now has all that any lists.
-pub(super) async fn sync(
-    client: &Client,
-    force: bool,
-    on_synced: impl FnOnce(&[DtaAnswer<RevocationSyncReport>]) -> Result,
-) -> Result<Vec<(String, RevocationSyncReport)>> {
-    let max = if force { usize::MAX } else { MAX_SYNCED };
-    let answers = client
-        .sync_revocations(max)
-        .await
-        .map_err(failure::client)?;
-    on_synced(&answers)?;
-
-    let (done, error) = partition_answers(answers);
-    if done.iter().any(|(_, synced)| synced.withheld > 0) {
-        let left_out = done
-            .iter()
-            .filter(|(_, synced)| synced.is_left_out)
-            .map(|(dta, _)| dta.as_str());
-        let left_out = Vec::from_iter(left_out).join(" and ");
-        return Err(conflict(format!("the lists have more than {MAX_SYNCED} revocations together, so the list of {left_out} was not synchronised"))
-            .remedy_is("one D-TA may be reporting false revocations: compare the lists with `dta request revocations`; if \
-                they are right, pass --force"));
-    }
-
-    error.map_or(Ok(done), |error| Err(failure::client(error)))
+/// How many revocations a sync passes on, with or without `--force`.
+pub(super) fn sync_limit(force: bool) -> usize {
+    if force { usize::MAX } else { MAX_SYNCED }
 }
 
 fn print_synced(answers: &[DtaAnswer<RevocationSyncReport>]) -> Result {
@@ -232,7 +210,10 @@ fn is_not_revoked(error: &ClientError) -> bool {
 pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
     if args.sync {
-        return run_blocking(sync(&client, args.force, print_synced))?.map(drop);
+        let answers = run_blocking(client.sync_revocations(sync_limit(args.force)))?
+            .map_err(failure::client)?;
+        print_synced(&answers)?;
+        return ensure_synced(answers).map(drop);
     }
 
     let answers =
@@ -283,18 +264,6 @@ fn report(
     }
 
     error.map_or(Ok(()), |error| Err(failure::client(error)))
-}
-
-fn partition_answers<T>(answers: Vec<DtaAnswer<T>>) -> (Vec<(String, T)>, Option<ClientError>) {
-    let mut done = Vec::new();
-    let mut first = None;
-    for (dta, answer) in answers {
-        match answer {
-            Ok(answer) => done.push((dta, answer)),
-            Err(error) => first = first.or(Some(error)),
-        }
-    }
-    (done, first)
 }
 
 fn unenforced_note(info: &RevocationInfo) -> String {

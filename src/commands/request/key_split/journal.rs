@@ -110,35 +110,6 @@ impl SplitJournal {
             document.to_string().trim_end()
         ))
     }
-
-    /// Refuses a configuration that does not pin this split's threshold shares: its servers would stop at the finish.
-    pub(super) fn check_pinned_in(&self, config: &Config) -> Result {
-        let pinned = config.dtas.iter().flat_map(|dta| {
-            dta.keys
-                .iter()
-                .map(|(key, pin)| (dta.authority, *key, pin.commitment.to_compressed()))
-        });
-        let shares = self.readies.iter().map(|ready| {
-            (
-                ready.authority,
-                ready.says.key,
-                *ready.says.commitment.as_bytes(),
-            )
-        });
-
-        let pinned: Vec<_> = pinned.collect();
-        let shares: Vec<_> = shares.collect();
-        if pinned.len() == shares.len() && shares.iter().all(|share| pinned.contains(share)) {
-            return Ok(());
-        }
-
-        Err(
-            conflict("the configuration does not pin the threshold shares of the last split")
-                .remedy_is(
-                    "restore the configuration file that the key split wrote, or begin a new split from the current file",
-                ),
-        )
-    }
 }
 
 /// The configuration and the files beside it, which no other split uses meanwhile.
@@ -148,8 +119,9 @@ pub(super) struct SplitFiles {
 }
 
 impl SplitFiles {
-    pub(super) fn connect(&self, config: Config) -> Result<client::Client> {
-        crate::commands::request::connect::connect(config, &self.config)
+    /// The client for a text that stands in for the configuration.
+    pub(super) fn connect(&self, text: &str) -> Result<client::Client> {
+        crate::commands::request::connect::connect(self.parse(text)?, &self.config)
     }
 
     /// Locks the directory, because both files are replaced while the lock is held.

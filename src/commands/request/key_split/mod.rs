@@ -1,13 +1,13 @@
 //! `dta request split`: spreads the customer's key over a group of D-TAs, of which any t parties serve.
 //!
-//! `draft` turns the flags into an order, `rounds` carries the messages between the members, and `journal` keeps them
-//! on disk. Each round is saved before the next begins, so the command can be killed and run again. `finish` has
-//! the old keys wiped.
+//! The protocol is in `client::key_split`. `draft` applies the flags to the configuration, `journal` keeps the messages
+//! on disk, and `progress` waits for the members. Each round is saved before the next begins, so the command can be killed
+//! and run again.
 
 mod draft;
 mod finish;
 mod journal;
-mod rounds;
+mod progress;
 
 use std::path::PathBuf;
 
@@ -15,13 +15,14 @@ use base::Result;
 use base::error::conflict;
 use cli_support::fingerprint;
 use cli_support::output::is_json;
-use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::terminal_io::print_wrapped;
+use client::key_split::SplitCoordinator;
 use serde_json::json;
 
 use self::draft::SplitDraft;
-use self::finish::UnfinishedSplit;
+use self::finish::finish;
 use self::journal::{SplitFiles, SplitJournal};
-use self::rounds::{ConfiguredMembers, SplitCoordinator};
+use self::progress::{SplitProgress, print_progress};
 use super::json_errors::print_json;
 use super::run_blocking;
 
@@ -115,15 +116,9 @@ async fn split(args: &SplitArgs, files: &SplitFiles) -> Result {
     let hash = journal.order.hash();
     if journal.readies.is_empty() {
         for line in journal.describe() {
-            args.print_progress(&line);
+            print_progress(&line);
         }
-        SplitCoordinator::new(
-            args,
-            journal.order.clone(),
-            ConfiguredMembers::connect(files.parse(&journal.members)?, files)?,
-        )?
-        .distribute_shares(&mut journal, files)
-        .await?;
+        distribute_shares(&SplitProgress { args, hash }, &mut journal, files).await?;
     }
 
     files.replace_config(&mut journal)?;
@@ -142,6 +137,28 @@ async fn split(args: &SplitArgs, files: &SplitFiles) -> Result {
     Ok(())
 }
 
+/// Runs the rounds until every member has its threshold share.
+async fn distribute_shares(
+    progress: &SplitProgress<'_>,
+    journal: &mut SplitJournal,
+    files: &SplitFiles,
+) -> Result {
+    let coordinator =
+        SplitCoordinator::new(files.connect(&journal.members)?, journal.order.clone())?;
+    if journal.dealings.is_empty() {
+        (journal.openings, journal.dealings) =
+            progress.poll(async || coordinator.deal().await).await?;
+        files.save(journal)?;
+    }
+
+    let synced = progress.sync(&coordinator).await?;
+    let (openings, dealings) = (&journal.openings, &journal.dealings);
+    journal.readies = progress
+        .poll(async || coordinator.deliver(openings, dealings, &synced).await)
+        .await?;
+    files.save(journal)
+}
+
 async fn begin_or_resume(args: &SplitArgs, files: &SplitFiles) -> Result<SplitJournal> {
     let before = match files.load_journal() {
         Err(_) if args.restart => None,
@@ -154,9 +171,7 @@ async fn begin_or_resume(args: &SplitArgs, files: &SplitFiles) -> Result<SplitJo
 
     // Once all members have their threshold shares, the configuration may be the new one already, and the flags would
     // mean something else.
-    let is_the_same = || {
-        SplitDraft::new(args, files).map(|draft| draft.matches_journal(&journal, &args.wish.dealer))
-    };
+    let is_the_same = || SplitDraft::new(args, files).map(|draft| draft.matches_journal(&journal));
     if !journal.readies.is_empty() || args.wish == GroupChangeArgs::default() || is_the_same()? {
         return Ok(journal);
     }
@@ -194,53 +209,8 @@ async fn begin(
 
     let journal = SplitJournal {
         last,
-        ..draft.into_journal(args, files, last_created).await?
+        ..draft.into_journal(files, last_created).await?
     };
     files.save(&journal)?;
     Ok(journal)
-}
-
-async fn finish(args: &SplitArgs, files: &SplitFiles) -> Result {
-    let config = files.parse(&files.read()?)?;
-    // The members can stand in for a journal that is lost or damaged.
-    let mut newest = files.load_journal().unwrap_or_default();
-    let finish = UnfinishedSplit::load(
-        newest.as_mut().and_then(SplitJournal::last_written),
-        config,
-        files,
-    )
-    .await?;
-    let hash = finish.order.hash();
-    let old_keys = finish.run(args).await?;
-
-    if let Some(journal) = &mut newest
-        && let Some(written) = journal
-            .last_written()
-            .filter(|written| written.order.hash() == hash)
-    {
-        written.is_finished = true;
-        files.save(journal)?;
-    }
-
-    if is_json() {
-        return print_json(&json!({ "split": hash, "state": "finished", "wiped": old_keys }));
-    }
-    print_wrapped(
-        "",
-        &format!(
-            "The split is finished, and {} no longer works.",
-            files.old_config_path().display()
-        ),
-    );
-    Ok(())
-}
-
-impl SplitArgs {
-    /// Prints a line for the person who waits.
-    fn print_progress(&self, line: &str) {
-        match is_json() {
-            true => terminal_io::print_stderr(&format!("{line}\n")),
-            false => println!("{line}"),
-        }
-    }
 }

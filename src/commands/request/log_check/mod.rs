@@ -12,6 +12,7 @@ use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds
 use base::{Error, Result};
 use cli_support::output::is_json;
 use cli_support::settings;
+use client::failure::RewordedCallError;
 use client::{
     Client, Config, DtaError, DtaSelection, LogConsistencyError, LoggedRequest, RequestRecordFiles,
     RequestRecordIndex,
@@ -379,12 +380,16 @@ fn unreadable_log_error(error: client::ClientError) -> Error {
         return failed(error.why_unread()).remedy_is(unsaved.remedy());
     }
 
-    let why = failed(format!(
+    let message = format!(
         "cannot tell, because its log cannot be read: {}",
         error.why_unread()
-    ));
+    );
     let remedy = "check the D-TA with `dta request key`; the next run reads the entries that this run missed";
-    failure::FailureDetails::from_call(&error).attach(why.remedy_is(remedy))
+    failed(RewordedCallError {
+        message,
+        call: error,
+    })
+    .remedy_is(remedy)
 }
 
 fn report(outcomes: Vec<(&str, Result<CustomerLogStatement>)>) -> Result {
