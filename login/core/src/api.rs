@@ -331,6 +331,22 @@ pub struct ApprovalPrompt {
     pub terminal: Option<TerminalApprovalDetails>,
 }
 
+/// Asks whether this device has approved the screen with this code.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OwnApprovalRequest {
+    pub device: DeviceName,
+    pub code: SecretText,
+}
+
+/// What a device has approved.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ApprovalReceipt {
+    pub application: String,
+    /// A terminal is signed in by the approval. Another screen still needs the digits, which are not given again.
+    pub terminal: bool,
+}
+
 /// A screen that is a program without a browser.
 #[derive(Serialize)]
 pub struct TerminalApprovalDetails {

@@ -49,6 +49,7 @@ pub mod name_normalisation;
 pub mod outbox;
 mod proof;
 mod quotas;
+mod receipts;
 mod records;
 mod scopes;
 mod secrets;

@@ -25,7 +25,7 @@ import {
 } from './device.js';
 import { deviceRow, removalChoices } from './device-list.js';
 import { isGuessable } from './guessable.js';
-import { askApproval, showDigits, showSignedIn, usePhone } from './phone.js';
+import { askApproval, recallApproval, showDigits, showSignedIn, usePhone } from './phone.js';
 import { showSessions } from './sessions.js';
 import {
   act,
@@ -71,6 +71,7 @@ import { mayVerifyPeople } from './wrapping.js';
  * @property {(accepted: Accepted) => unknown} then
  * @property {(Node | false | undefined)[]} more
  * @property {{ name: string, api?: string, wanted: Purpose }} [at] The application and its API, if their groups can refuse the task.
+ * @property {(error: Error) => Promise<void>} [recover] Shows the result if the task was done despite `error`, and rejects otherwise.
  */
 
 /** Refusals after which another PIN does not help. */
@@ -272,11 +273,19 @@ async function signIn(local, isOldPin = false) {
       button(t('pin.other'), chooseUser, 'quiet'),
     );
 
-  const { why, submit, purpose, then, more, at } = task();
+  const {
+    why,
+    submit,
+    purpose,
+    then,
+    more,
+    at,
+    recover = (/** @type {Error} */ error) => Promise.reject(error),
+  } = task();
   const refused = at && (await refusalOf(local, at.wanted));
-  if (refused) return turnAway(local, at, refused);
+  if (refused) return recover(refused).catch((error) => turnAway(local, at, error));
   const attempt = (/** @type {string} */ pin) =>
-    afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
+    afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then)).catch(recover);
   showWaiting(
     t('pin.title', { name: local.name }),
     ...why,
@@ -342,6 +351,7 @@ function task() {
       then,
       more: [],
       at: { name: application, api: needs, wanted },
+      recover: (error) => recallApproval(code, error, home),
     };
   }
   if (signing) {
@@ -392,7 +402,7 @@ function approve(code) {
     approving = screen;
     return welcome();
   };
-  return askApproval(code, agree, home);
+  return askApproval(code, agree, home).catch((error) => recallApproval(code, error, home));
 }
 
 /**

@@ -1,6 +1,6 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
 // A terminal of the device grant is approved in the same views, and takes no digits.
-import { call, hasEnded } from './device.js';
+import { call, hasEnded, locals } from './device.js';
 import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCode, t, watch } from './view.js';
 
 /**
@@ -93,6 +93,25 @@ export function showDigits(digits, leave) {
     h('p', { class: 'warn' }, t('approve.secret')),
     button(t('done'), leave, 'main'),
   );
+}
+
+/**
+ * A reply may have been lost. So before `error` is reported, this asks whether a device here has approved the code, and
+ * if so shows that.
+ * @param {string} code @param {Error} error @param {() => unknown} leave @returns {Promise<void>}
+ */
+export async function recallApproval(code, error, leave) {
+  if (!['no-verdict', 'unknown-phone-code'].includes(error.message)) throw error;
+
+  for (const { device } of await locals()) {
+    const { approved } = await call('own-approval', { code, device }).catch((failure) => {
+      // Without an answer, nobody can call the code mistyped. A verifier of 0.9.0 does not know this call.
+      throw error.message === 'no-verdict' || failure.message === 'not-found' ? error : failure;
+    });
+    if (approved?.terminal) return showSignedIn(approved.application, leave);
+    if (approved) return show(t('approve.already'), p(t('approve.lost')), button(t('done'), leave, 'main'));
+  }
+  throw error;
 }
 
 /** After the PIN for a terminal. @param {string} application @param {() => unknown} leave */

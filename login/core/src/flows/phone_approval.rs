@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::authorize::{ApprovalRecord, SignInEvidence};
-use crate::access::{AccessFlow, RecognisedDevice};
-use crate::api::ApprovalPrompt;
+use crate::access::{AccessFlow, AdmittedDevice, RecognisedDevice};
+use crate::api::{ApprovalPrompt, ApprovalReceipt, OwnApprovalRequest};
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, UserId};
 use crate::name_normalisation::shorten;
@@ -19,10 +19,12 @@ use crate::secrets::{MacLabel, constant_time_eq};
 use crate::settings::RegisteredApp;
 use crate::store::PendingRequestQuota;
 use crate::{
-    BrowserCookies, LoginContext, LoginRefusal, MINUTE, Result, Seconds, SecretText, quotas, random,
+    BrowserCookies, HOUR, LoginContext, LoginRefusal, MINUTE, Result, Seconds, SecretText, quotas,
+    random,
 };
 
 const PHONE_CODE_LIFETIME: Seconds = 2 * MINUTE;
+const APPROVAL_RECEIPT_LIFETIME: Seconds = HOUR;
 const MAX_ATTEMPTS: u32 = 3;
 
 /// A browser or terminal that waits for a phone's approval.
@@ -146,6 +148,13 @@ impl LoginContext<'_> {
         Ok(crate::none_if_refused(self.find_screen(code))?.is_some())
     }
 
+    /// Tells a device whose reply was lost whether its approval has taken effect.
+    pub fn own_approval(&self, asked: &OwnApprovalRequest) -> Result<Option<ApprovalReceipt>> {
+        let code = asked.code.normalised();
+        let device = asked.device.id().to_string();
+        self.find_receipt(&["approval", &device, &code.0], &code)
+    }
+
     /// Drops the waiting screen, because the person has answered "Not me" or the screen has given up.
     pub fn decline_screen(&self, code: &SecretText) -> Result<()> {
         self.store
@@ -178,7 +187,7 @@ impl LoginContext<'_> {
         code: &SecretText,
         who: RecognisedDevice<'_, '_>,
     ) -> Result<Option<SecretText>> {
-        let (pending, mut screen, app) = self.find_unapproved_screen(code)?;
+        let (pending, screen, app) = self.find_unapproved_screen(code)?;
         let admitted = who.enter(app, screen.flow())?;
 
         // The user or the application may have lost the API since `check_approval`.
@@ -186,29 +195,51 @@ impl LoginContext<'_> {
             self.check_admission(admitted.device(), admitted.user().id, api, AccessFlow::Api)?;
         }
 
-        if let Some(authorization) = screen.terminal {
-            self.approve_terminal(&pending, authorization, &admitted)?;
-            return admitted
-                .record_event(LoginEventKind::Approved)
-                .map(|()| None);
-        }
+        let receipt = ApprovalReceipt {
+            application: app.title().to_owned(),
+            terminal: screen.terminal.is_some(),
+        };
+        let digits = match screen.terminal {
+            Some(authorization) => {
+                self.approve_terminal(&pending, authorization, &admitted)?;
+                None
+            }
+            None => Some(self.approve_browser(&pending, screen, &admitted)?),
+        };
 
+        let code = code.normalised();
+        let device = admitted.device().to_string();
+        self.leave_receipt(
+            &["approval", &device, &code.0],
+            &code,
+            &receipt,
+            APPROVAL_RECEIPT_LIFETIME,
+        )?;
+        admitted.record_event(LoginEventKind::Approved)?;
+        Ok(digits)
+    }
+
+    /// Returns the digits.
+    fn approve_browser(
+        &self,
+        pending: &PendingRequestRow,
+        mut screen: PendingScreen,
+        admitted: &AdmittedDevice<'_, '_>,
+    ) -> Result<SecretText> {
         let digits = SecretText(format!("{:06}", u64::from_be_bytes(random().0) % 1_000_000));
         screen.approved = Some((
-            self.record_approval(&admitted)?,
-            self.hash_of_digits(&pending, &digits),
+            self.record_approval(admitted)?,
+            self.hash_of_digits(pending, &digits),
         ));
 
         // Another phone may have approved since the row was read, and its approval must not be replaced.
         if !self
             .store
-            .update_pending(&pending, json!(screen).to_string())?
+            .update_pending(pending, json!(screen).to_string())?
         {
             return Err(LoginRefusal::UnknownPhoneCode.into());
         }
-
-        admitted.record_event(LoginEventKind::Approved)?;
-        Ok(Some(digits))
+        Ok(digits)
     }
 
     /// Takes the digits at the screen, and returns the value for [`Self::continue_to_app`]. The attempt is durable before the

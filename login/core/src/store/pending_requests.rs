@@ -64,6 +64,21 @@ impl LoginStore<'_> {
         })
     }
 
+    /// A receipt needs no quota, because only a change that was allowed leaves one. [`Self::find_pending`] finds it.
+    pub(crate) fn save_receipt(
+        &self,
+        hash: String,
+        content: String,
+        expires: Seconds,
+    ) -> Result<()> {
+        self.put(&PendingRequestRow {
+            hash,
+            owner: "receipt".to_owned(),
+            content,
+            expires,
+        })
+    }
+
     pub(crate) fn find_pending(
         &self,
         hash: &str,

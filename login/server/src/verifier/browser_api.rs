@@ -261,6 +261,10 @@ async fn api(call: &ForwardedPortalRequest) -> Result<BufferedResponse> {
             let InvitationLookupRequest { code } = call.json()?;
             json!(context.decide(|login| login.screen_to_approve(&code))?)
         }
+        "/api/own-approval" => {
+            let asked = call.json()?;
+            json!({ "approved": context.decide(|login| login.own_approval(&asked))? })
+        }
         "/api/decline" => {
             let InvitationLookupRequest { code } = call.json()?;
             context.decide(|login| login.decline_screen(&code))?;
