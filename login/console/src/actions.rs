@@ -124,6 +124,17 @@ impl ConsoleAction {
         }
     }
 
+    pub(crate) fn asks_for_email(&self) -> bool {
+        matches!(
+            self,
+            Self::Add { by_mail: true, .. }
+                | Self::Change {
+                    change: HelpDeskChange::Invite { by_mail: true },
+                    ..
+                }
+        )
+    }
+
     /// Records the `version` of the user or application that the review page showed. The version on the form's own page
     /// takes precedence, since its fields would undo a later change.
     pub(crate) fn with_reviewed_version(mut self, version: Option<&str>) -> Self {

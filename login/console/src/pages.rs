@@ -35,8 +35,8 @@ use crate::submissions::NONCE_FIELD;
 
 /// The limit on suggestions for one field. A browser becomes slow with more.
 pub(crate) const MAX_SUGGESTIONS: usize = 500;
-const FAILURE_MESSAGE: &str = "the console got no usable answer from the login service. If you have sent a change, check whether it was made. If \
-    the problem persists, tell the login service's operator, who can find the cause in the console's log";
+const FAILURE_MESSAGE: &str = "the console got no usable answer from the login service. Reload this page: a change that you have sent is made only \
+    once. If the problem persists, tell the login service's operator, who can find the cause in the console's log";
 const NO_EMAIL: &str =
     "This login service sends no email, because its operator has not set that up.";
 const ALREADY_DONE: &str = "This form was sent before, and its change was made then. Nothing has changed now. If it created \
@@ -46,6 +46,7 @@ const SHORT_ID_LEN: usize = 12;
 const NO_EVENTS: &str = "There are no events yet.";
 
 /// What every page of a session has.
+#[derive(Clone, Copy)]
 pub(crate) struct PageContext<'a> {
     /// The path of the request.
     pub(crate) path: &'a str,
@@ -90,11 +91,15 @@ pub(crate) fn reason_for(error: &base::Error) -> String {
         return error.to_string();
     }
 
+    log_failure(error);
+    FAILURE_MESSAGE.to_owned()
+}
+
+pub(crate) fn log_failure(error: &base::Error) {
     tracing::warn!(
         error = base::error::error_chain(error),
         "a request has failed"
     );
-    FAILURE_MESSAGE.to_owned()
 }
 
 /// The error page for somebody who has no session.
@@ -111,7 +116,7 @@ pub(crate) fn error_page(status: u16, error: &base::Error) -> BufferedResponse {
 pub(crate) fn session_ended_page(ticket: &SecretText) -> BufferedResponse {
     let content = html! {
         p {
-            "Your session has ended, so nothing has changed yet. The console has kept what you typed. "
+            "Your session has ended, so this click has changed nothing. The console has kept what you typed. "
             "After you enter your PIN, you can review and confirm the change."
         }
         (review::pin_links(ticket))
@@ -445,6 +450,18 @@ impl PageContext<'_> {
 
     pub(crate) fn already_done_page(&self) -> BufferedResponse {
         self.page(200, "Already done", html! { p { (ALREADY_DONE) } })
+    }
+
+    /// For a change whose reply was lost. `result` is the address of the page that shows its effect.
+    pub(crate) fn change_made_page(&self, result: &str) -> BufferedResponse {
+        let content = html! {
+            p {
+                "The login service's reply was lost, but your change was made. If it created an invitation or a "
+                "secret that nobody has received, create a new one."
+            }
+            (current_state_link(result))
+        };
+        self.page(200, "The change was made", content)
     }
 
     fn form(&self, path: &str, fields: Markup) -> Markup {

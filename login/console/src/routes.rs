@@ -6,11 +6,14 @@ use base::ExitKind;
 use base::error::refused;
 use login::administration::{AdminAppRequest, AdminUserRequest};
 use login::applications::FormParams;
+use login::change_receipts::ChangeReceipt;
 use login::help_desk::HelpDeskChange;
+use login::imports::ImportChanges;
 use login::settings::HelpDesk;
 use login::{LoginEvent, SecretText, UserFilter};
+use login_server::verifier::administration::AppCredentials;
 use login_server::verifier::help_desk::HelpDeskRequest;
-use login_server::verifier::operator::UserView;
+use login_server::verifier::operator::{InvitationOutcome, InvitationView, UserView};
 use serde::de::DeserializeOwned;
 use server_support::http::{BufferedResponse, see_other};
 
@@ -26,9 +29,12 @@ pub(crate) const NOT_FOUND_MESSAGE: &str = "there is nothing at this address";
 type PageResult = Result<BufferedResponse, ConsoleActionError>;
 
 /// One request of a member.
+#[derive(Clone, Copy)]
 pub(crate) struct ConsoleRequest<'a> {
     pub(crate) verifier: &'a VerifierClient,
     pub(crate) access_token: &'a SecretText,
+    /// The id of the change that this request makes or asks about.
+    pub(crate) change_id: Option<&'a SecretText>,
     /// The help desk's settings, used only to leave out the buttons that the verifier would refuse.
     pub(crate) desk: &'a HelpDesk,
     pub(crate) admin_group: Option<&'a str>,
@@ -38,8 +44,10 @@ pub(crate) struct ConsoleRequest<'a> {
 /// What has become of an action.
 pub(crate) enum ActionOutcome {
     Done(BufferedResponse),
-    /// The action was refused, or the verifier has not answered. Its form may be sent again.
-    Failed(BufferedResponse),
+    /// The action was refused. Its form may be sent again.
+    Refused(BufferedResponse),
+    /// The verifier has failed or has not answered, so the action may or may not have been carried out.
+    Unconfirmed,
     // After these two, nothing has changed, and the action must be kept for its review.
     NeedsPin,
     NeedsReview,
@@ -204,10 +212,69 @@ impl ConsoleRequest<'_> {
         self.page_or_error(page.await)
     }
 
+    /// This request, for the change with this id.
+    pub(crate) fn for_change<'a>(&'a self, id: &'a SecretText) -> ConsoleRequest<'a> {
+        ConsoleRequest {
+            change_id: Some(id),
+            ..*self
+        }
+    }
+
     /// Carries out `action`. `form` is what it was read from, and fills the page again after a mistake.
-    pub(crate) async fn perform(&self, action: ConsoleAction, form: &FormParams) -> ActionOutcome {
+    pub(crate) async fn perform(&self, action: &ConsoleAction, form: &FormParams) -> ActionOutcome {
+        let outcome = self.attempt(action.clone(), form).await;
+        if matches!(outcome, ActionOutcome::Done(_)) {
+            return outcome;
+        }
+
+        // This attempt may have lost its reply. Or an earlier one has, and this one was refused as a repetition.
+        self.receipt_page(action)
+            .await
+            .map_or(outcome, ActionOutcome::Done)
+    }
+
+    /// The result of `action`, if the verifier says that it has been carried out.
+    pub(crate) async fn receipt_page(&self, action: &ConsoleAction) -> Option<BufferedResponse> {
+        let receipt: Option<ChangeReceipt> = self.send(HelpDeskRequest::Receipt).await.ok()?;
+        Some(match receipt? {
+            ChangeReceipt::Made => self.context.change_made_page(&result_url(action)),
+            ChangeReceipt::Invitation {
+                name,
+                email,
+                expires,
+                url,
+            } => {
+                let outcome = InvitationOutcome {
+                    changes: ImportChanges::default(),
+                    invitations: vec![InvitationView {
+                        name,
+                        email,
+                        expires,
+                        url: Some(url),
+                        mail_failed: false,
+                    }],
+                };
+                self.context
+                    .invitation_page(&outcome, action.asks_for_email())
+            }
+            ChangeReceipt::ClientSecret {
+                issuer,
+                app,
+                secret,
+            } => {
+                let credentials = AppCredentials {
+                    issuer,
+                    secret: Some(secret),
+                    warnings: Vec::new(),
+                };
+                self.context.credentials(&app, &credentials)
+            }
+        })
+    }
+
+    async fn attempt(&self, action: ConsoleAction, form: &FormParams) -> ActionOutcome {
         if let Err(declined) = self.ensure_same_user(&action, form).await {
-            return ActionOutcome::Failed(self.page_or_error(Err(declined)));
+            return self.outcome_of(declined, None);
         }
 
         let subject = subject_url(&action);
@@ -245,12 +312,22 @@ impl ConsoleRequest<'_> {
         };
 
         match page {
-            Err(ConsoleActionError::NeedsPin) => ActionOutcome::NeedsPin,
-            Err(ConsoleActionError::NeedsReview) => ActionOutcome::NeedsReview,
-            Err(declined) => ActionOutcome::Failed(self.error_page(declined, subject.as_deref())),
+            Err(declined) => self.outcome_of(declined, subject.as_deref()),
             // The form again, with its mistake.
-            Ok(page) if page.status().is_client_error() => ActionOutcome::Failed(page),
+            Ok(page) if page.status().is_client_error() => ActionOutcome::Refused(page),
             Ok(page) => ActionOutcome::Done(page),
+        }
+    }
+
+    fn outcome_of(&self, declined: ConsoleActionError, subject: Option<&str>) -> ActionOutcome {
+        match declined {
+            ConsoleActionError::NeedsPin => ActionOutcome::NeedsPin,
+            ConsoleActionError::NeedsReview => ActionOutcome::NeedsReview,
+            ConsoleActionError::Other(error) if error.exit() != ExitKind::Refused => {
+                pages::log_failure(&error);
+                ActionOutcome::Unconfirmed
+            }
+            declined => ActionOutcome::Refused(self.error_page(declined, subject)),
         }
     }
 
@@ -306,7 +383,33 @@ impl ConsoleRequest<'_> {
         &self,
         request: HelpDeskRequest,
     ) -> Result<T, ConsoleActionError> {
-        self.verifier.send(self.access_token, request).await
+        self.verifier
+            .send(self.access_token, self.change_id, request)
+            .await
+    }
+}
+
+/// The page that shows the effect of `action`.
+fn result_url(action: &ConsoleAction) -> String {
+    match action {
+        ConsoleAction::User {
+            request: AdminUserRequest::Remove,
+            ..
+        } => "/users".to_owned(),
+        ConsoleAction::Add { user, .. }
+        | ConsoleAction::User {
+            request: AdminUserRequest::Describe(user),
+            ..
+        } => pages::user_url(&user.name),
+        ConsoleAction::Change { name, .. } | ConsoleAction::User { name, .. } => {
+            pages::user_url(name)
+        }
+        ConsoleAction::App {
+            request: AdminAppRequest::Remove,
+            ..
+        } => "/apps".to_owned(),
+        ConsoleAction::App { id, .. } => pages::administration::app_url(id),
+        ConsoleAction::Acknowledge(_) | ConsoleAction::Remind => "/".to_owned(),
     }
 }
 

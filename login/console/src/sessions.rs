@@ -119,6 +119,7 @@ impl MemberVisit {
         ConsoleRequest {
             verifier: &self.verifier,
             access_token: &self.session.sign_in.access_token,
+            change_id: None,
             desk: &member.desk,
             admin_group: member.admin_group.as_deref(),
             context: PageContext {
@@ -145,7 +146,14 @@ impl MemberVisit {
             .forms
             .pending(query.get("ticket").unwrap_or_default())
         {
-            Some(pending) => request.review(&pending.action, &pending.ticket).await,
+            Some(pending) => {
+                // The action may wait only because its reply was lost.
+                let change = request.for_change(&pending.change_id);
+                match change.receipt_page(&pending.action).await {
+                    Some(result) => result,
+                    None => request.review(&pending.action, &pending.ticket).await,
+                }
+            }
             None => request.context.nothing_waits_page(),
         }
     }
@@ -369,7 +377,9 @@ impl ConsoleServer {
         session: &ConsoleSession,
     ) -> Result<ConsoleMembership, ConsoleActionError> {
         let token = &session.sign_in.access_token;
-        self.verifier.send(token, HelpDeskRequest::Enter).await
+        self.verifier
+            .send(token, None, HelpDeskRequest::Enter)
+            .await
     }
 }
 

@@ -1,7 +1,8 @@
 //! What has become of the forms that one member has sent from one browser.
 //!
 //! A double click, a reload and a lost reply all send a form again. Each form on a page has a random value of its own,
-//! so the console recognises it, does not act again, and repeats its reply.
+//! so the console recognises it, does not act again, and repeats its reply. If the console has itself missed the
+//! verifier's reply, the verifier does the same by the [change's id](login::change_receipts).
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -10,8 +11,9 @@ use std::time::Duration;
 use base::Hash;
 use base::sync::lock;
 use login::applications::FormParams;
+use login::change_receipts::CHANGE_ID_LIFETIME;
 use login::help_desk::FRESH_PIN_WINDOW;
-use login::{DAY, Seconds, SecretText};
+use login::{Seconds, SecretText};
 use login_server::verifier::now;
 use server_support::http::{BufferedResponse, see_other};
 
@@ -23,7 +25,7 @@ use crate::routes::{ActionOutcome, ConsoleRequest, NOT_FOUND_MESSAGE};
 pub(crate) const NONCE_FIELD: &str = "once";
 /// Each tab can have an action that waits. Beyond this number, the oldest is dropped.
 const MAX_PENDING: usize = 16;
-const PENDING_LIFETIME: Seconds = DAY;
+const PENDING_LIFETIME: Seconds = CHANGE_ID_LIFETIME;
 /// A reply may show a secret, which must be no easier to see again than to replace.
 const REPLY_RETENTION: Duration = Duration::from_secs(FRESH_PIN_WINDOW.unsigned_abs());
 
@@ -41,13 +43,15 @@ pub(crate) struct FormHistory {
     completed: tokio::sync::Mutex<CompletedForms>,
 }
 
-/// An action that waits for a fresh PIN, or for the click on its review page.
+/// An action that waits for a fresh PIN, for the click on its review page, or for another attempt.
 #[derive(Clone)]
 pub(crate) struct PendingAction {
     pub(crate) action: ConsoleAction,
     /// The review page's address and its button carry this value, so a click counts only for the action that the page
     /// showed.
     pub(crate) ticket: SecretText,
+    /// The same for each attempt, whether the form is sent again or the action is confirmed by its ticket.
+    pub(crate) change_id: SecretText,
     /// What the action was typed into, and that form's id.
     fields: FormParams,
     form_id: Option<Hash>,
@@ -102,12 +106,17 @@ impl FormHistory {
         // A held action stays without `seen`, because whoever types the PIN gets a review of their own.
         let seen = sent.fields.get("seen").filter(|_| is_reviewed);
         let action = wanted.action.clone().with_reviewed_version(seen);
-        let reply = match request.perform(action, &wanted.fields).await {
+        let change = request.for_change(&wanted.change_id);
+        let outcome = change.perform(&action, &wanted.fields).await;
+        let reply = match outcome {
             ActionOutcome::NeedsPin => return context.pin_required_page(&self.hold(wanted)),
             ActionOutcome::NeedsReview => {
                 return see_other(&with_ticket(REVIEW_PATH, &self.hold(wanted).0));
             }
-            ActionOutcome::Failed(reply) => return reply,
+            ActionOutcome::Unconfirmed => {
+                return context.unconfirmed_page(&self.hold(wanted), seen);
+            }
+            ActionOutcome::Refused(reply) => return reply,
             ActionOutcome::Done(reply) => reply,
         };
 
@@ -134,6 +143,8 @@ impl FormHistory {
         Some(PendingAction {
             action: ConsoleAction::from_form(path, &sent.fields)?,
             ticket: SecretText::random_long(),
+            change_id: (sent.id)
+                .map_or_else(SecretText::random_long, |id| SecretText(id.to_string())),
             fields: sent.fields.clone(),
             form_id: sent.id,
             held_at: now(),

@@ -8,7 +8,9 @@ use base::error::{failed, refused};
 use http::Request;
 use http::header::AUTHORIZATION;
 use login::SecretText;
-use login_server::verifier::help_desk::{HelpDeskRequest, HelpDeskRequestBody, NEEDS_PIN_STATUS};
+use login_server::verifier::help_desk::{
+    CHANGE_ID_HEADER, HelpDeskRequest, HelpDeskRequestBody, NEEDS_PIN_STATUS,
+};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use server_support::http::exchange;
 use tokio::net::UnixStream;
@@ -55,6 +57,7 @@ impl VerifierClient {
     pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         token: &SecretText,
+        change_id: Option<&SecretText>,
         help_desk_request: HelpDeskRequest,
     ) -> Result<T, ConsoleActionError> {
         let broken = |why: &dyn std::fmt::Display| {
@@ -66,8 +69,11 @@ impl VerifierClient {
             order: help_desk_request,
             help_desk: IgnoredAny,
         };
-        let request = Request::post("/")
-            .header(AUTHORIZATION, format!("Bearer {}", token.0))
+        let mut request = Request::post("/").header(AUTHORIZATION, format!("Bearer {}", token.0));
+        if let Some(id) = change_id {
+            request = request.header(CHANGE_ID_HEADER, &id.0);
+        }
+        let request = request
             .body(serde_json::json!(sent).to_string().into())
             .map_err(|error| broken(&error))?;
 

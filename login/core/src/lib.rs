@@ -70,7 +70,7 @@ pub(crate) use error::none_if_refused;
 pub use error::{Error, LoginRefusal, OAuthErrorCode, Result};
 pub use events::EventFilter;
 pub use flows::pin::{CountedPinAnswer, TestedPinAnswer};
-pub use flows::{administration, help_desk, miracl};
+pub use flows::{administration, change_receipts, help_desk, miracl};
 pub use proof::browser_sessions::BrowserCookies;
 pub use proof::pin_attempts::SuccessfulLogin;
 pub use records::{

@@ -7,9 +7,11 @@ import { DTA, ISSUER, PORT, device, dta, enrol, serve } from './stage.js';
 export const [PIN, DESK] = ['904711', `https://localhost:${PORT}`];
 const tls = 'tls_cert = "tls.pem"\ntls_key = "tls.key"\n';
 const socket = readFileSync('etc/dta/login/verifier.toml', 'utf8').match(/^operator_socket = (.*)/m)[1];
+/** Where the verifier listens for the console. A story may put a relay in between, whose socket is `RELAY`. */
+export const CONSOLE_SOCKET = socket.slice(1, -1).replace('operator', 'console');
 writeFileSync(
   'etc/dta/login/console.toml',
-  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\nverifier_socket = ${socket.replace('operator', 'console')}\n${tls}`,
+  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\nverifier_socket = "${process.env.RELAY ?? CONSOLE_SOCKET}"\n${tls}`,
 );
 dta('app', 'add', 'console', '--public', '--name', 'Console', '--redirect', `${DESK}/`);
 await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');

@@ -61,6 +61,11 @@ fn wherever_an_enrolment_or_a_change_of_pin_is_cut_the_page_names_a_pin_that_wor
 }
 
 #[test]
+fn after_a_cut_approval_or_removal_the_page_says_what_happened() {
+    in_a_browser(&LoginInstance::start(), "lost-replies");
+}
+
+#[test]
 fn the_page_needs_35_kb_for_a_sign_in_and_125_kb_for_a_first_visit() {
     in_a_browser(&LoginInstance::start(), "weight");
 }
@@ -222,6 +227,11 @@ fn over_tls_a_form_of_the_console_that_is_sent_twice_acts_once() {
         instance.write("sendmail", script);
         "mail_command = ['sh', 'sendmail']".to_owned()
     });
+}
+
+#[test]
+fn a_change_whose_reply_the_console_has_lost_is_made_once_and_shown() {
+    at_the_console("console-cuts", |_| String::new());
 }
 
 #[test]

@@ -49,19 +49,38 @@ impl ActionReview {
 
 impl PageContext<'_> {
     pub(crate) fn review(&self, review: ActionReview, ticket: &SecretText) -> BufferedResponse {
-        let fields = html! {
-            (hidden("ticket", &ticket.0))
-            @if let Some(version) = &review.version { (hidden("seen", version)) }
-            button.main { "Apply the change" }
-        };
-
+        let apply = self.pending_action_form(ticket, review.version.as_deref(), "Apply the change");
         let content = html! {
             p { strong { (strip_invisible(&review.sentence)) } }
             (review.details)
             p { "Nothing has changed yet. If you did not ask for this, somebody else has used your browser: cancel, and sign out." }
-            div.actions { (self.form(REVIEW_PATH, fields)) a href=(with_ticket(CANCEL_PATH, &ticket.0)) { "Cancel" } }
+            div.actions { (apply) a href=(with_ticket(CANCEL_PATH, &ticket.0)) { "Cancel" } }
         };
         self.page(200, "Do you want this change?", content)
+    }
+
+    /// For an action that may or may not have been carried out. `seen` is the version that its review has shown.
+    pub(crate) fn unconfirmed_page(
+        &self,
+        ticket: &SecretText,
+        seen: Option<&str>,
+    ) -> BufferedResponse {
+        let content = html! {
+            p { "The login service has not confirmed your change. It is safe to try again: if the change was made, you see its result, and it is not made twice." }
+            p { "If the problem persists, tell the login service's operator, who can find the cause in the console's log." }
+            div.actions { (self.pending_action_form(ticket, seen, "Try again")) }
+        };
+        self.page(503, "Not confirmed yet", content)
+    }
+
+    /// The button that carries out the pending action with this ticket.
+    fn pending_action_form(&self, ticket: &SecretText, seen: Option<&str>, label: &str) -> Markup {
+        let fields = html! {
+            (hidden("ticket", &ticket.0))
+            @if let Some(version) = seen { (hidden("seen", version)) }
+            button.main { (label) }
+        };
+        self.form(REVIEW_PATH, fields)
     }
 
     pub(crate) fn nothing_waits_page(&self) -> BufferedResponse {

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::change_receipts::ChangeReceipt;
 use super::help_desk::{INVITATION_LIFETIME, MemberCredentials, UserDetails};
 use crate::access::Inviter;
 use crate::app_registry::{AppChange, AppRegistryCommand, KnownApps};
@@ -155,7 +156,7 @@ impl LoginContext<'_> {
 
                 let before = self.store.user(user)?;
                 let same = UserUpdate::named(&before.name);
-                match request {
+                let after = match request {
                     AdminUserRequest::Describe(new) => {
                         let after = self.update_user(user, &new.changes_to(&before))?;
 
@@ -193,7 +194,10 @@ impl LoginContext<'_> {
                         member.ensure_not_self(&before)?;
                         self.remove_user(user).map(|()| before)
                     }
-                }
+                }?;
+
+                self.record_change(member, credentials, &ChangeReceipt::Made)?;
+                Ok(after)
             })
         })
     }
@@ -293,6 +297,16 @@ impl LoginContext<'_> {
                     &mut latest,
                     AppChange::Console(&outcome.command, member.user().id),
                 )?;
+
+                let receipt = match &outcome.secret {
+                    Some(secret) => ChangeReceipt::ClientSecret {
+                        issuer: self.settings.issuer.clone(),
+                        app: id.to_owned(),
+                        secret: secret.clone(),
+                    },
+                    None => ChangeReceipt::Made,
+                };
+                self.record_change(member, credentials, &receipt)?;
                 Ok(outcome)
             })
         })

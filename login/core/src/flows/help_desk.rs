@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::change_receipts::ChangeReceipt;
 pub use crate::access::FRESH_PIN_WINDOW;
 use crate::access::{ConsoleMember, Inviter, UserLock};
 use crate::ids::UserId;
@@ -24,6 +25,8 @@ pub(super) const INVITATION_LIFETIME: Seconds = 72 * HOUR;
 pub struct MemberCredentials<'a> {
     pub desk: &'a HelpDesk,
     pub token: &'a SecretText,
+    /// The id of the change that the request makes or asks about. A console of 0.9.0 gives none.
+    pub change_id: Option<&'a SecretText>,
 }
 
 /// What the console's forms say about a user, apart from the groups.
@@ -125,12 +128,7 @@ impl LoginContext<'_> {
                 member.ensure_may_grant()?;
                 let user = self.add_user(&person)?;
                 self.attribute_address(member, &user)?;
-                self.invite_as(
-                    &Inviter::Member(member),
-                    user.id,
-                    INVITATION_LIFETIME,
-                    by_mail,
-                )
+                self.invite_as_member(member, credentials, user.id, by_mail)
             })
         })
     }
@@ -151,9 +149,8 @@ impl LoginContext<'_> {
             match change {
                 HelpDeskChange::Invite { by_mail } => {
                     member.ensure_may_grant()?;
-                    let inviter = Inviter::Member(member);
                     return self
-                        .invite_as(&inviter, user.id, INVITATION_LIFETIME, *by_mail)
+                        .invite_as_member(member, credentials, user.id, *by_mail)
                         .map(Some);
                 }
                 HelpDeskChange::EndSession(id) => self.end_one_session(user.id, id)?,
@@ -218,8 +215,24 @@ impl LoginContext<'_> {
 
             // An administrator may just have disabled their own account or revoked their own device. The refusal rolls
             // that back.
-            member.ensure_not_locked_out(self).map(|()| None)
+            member.ensure_not_locked_out(self)?;
+            self.record_change(member, credentials, &ChangeReceipt::Made)?;
+            Ok(None)
         })
+    }
+
+    /// The last step of a change that invites a user.
+    fn invite_as_member(
+        &self,
+        member: &ConsoleMember<'_>,
+        credentials: MemberCredentials<'_>,
+        user: UserId,
+        by_mail: bool,
+    ) -> Result<Invitation> {
+        let inviter = Inviter::Member(member);
+        let invitation = self.invite_as(&inviter, user, INVITATION_LIFETIME, by_mail)?;
+        self.record_change(member, credentials, &ChangeReceipt::from(&invitation))?;
+        Ok(invitation)
     }
 
     /// Whether nobody but the help desk wants this user disabled.
@@ -230,7 +243,7 @@ impl LoginContext<'_> {
     /// Runs `work` in one transaction with the check of the token, and with the locks of the member and of `other`.
     pub(super) fn with_member<T>(
         &self,
-        MemberCredentials { desk, token }: MemberCredentials<'_>,
+        MemberCredentials { desk, token, .. }: MemberCredentials<'_>,
         other: Option<UserId>,
         work: impl FnOnce(&ConsoleMember<'_>) -> Result<T>,
     ) -> Result<T> {

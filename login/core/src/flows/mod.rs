@@ -12,10 +12,12 @@
 //! | [`miracl`] | MIRACL's browser client, its tokens |
 //! | [`help_desk`] | a member of the help desk, a change of another user |
 //! | [`administration`] | an administrator, a change of groups or applications |
+//! | [`change_receipts`] | either of those two, the result of a change whose reply was lost |
 
 pub mod administration;
 mod api_tokens;
 mod authorize;
+pub mod change_receipts;
 pub(crate) mod device_grant;
 pub mod help_desk;
 pub mod miracl;

@@ -320,7 +320,11 @@ impl LoginFixture {
 
     pub(super) fn member_credentials<'a>(&'a self, token: &'a SecretText) -> MemberCredentials<'a> {
         let desk = self.settings.help_desk.as_ref().unwrap();
-        MemberCredentials { desk, token }
+        MemberCredentials {
+            desk,
+            token,
+            change_id: None,
+        }
     }
 
     /// Where `/logout` sends a browser that a person looks at.

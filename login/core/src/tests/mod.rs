@@ -37,6 +37,7 @@ mod proofs;
 mod quotas;
 pub(crate) mod race_control;
 mod random_scenarios;
+mod receipts;
 mod refreshing;
 mod refusals;
 mod rekeying;

@@ -23,6 +23,8 @@ pub(super) const MAX_REQUEST_LEN: usize = 2 << 20;
 pub(super) const MAX_ROWS: u16 = 500;
 /// The HTTP status for a request that needs a fresh PIN.
 pub const NEEDS_PIN_STATUS: u16 = 428;
+/// The header field with a [change's id](login::change_receipts). A verifier of 0.9.0 would refuse it in the body.
+pub const CHANGE_ID_HEADER: &str = "idempotency-key";
 
 /// A request's body.
 #[derive(Serialize, Deserialize)]
@@ -70,6 +72,8 @@ pub enum HelpDeskRequest {
         change: HelpDeskChange,
     },
     Administer(administration::ConsoleAdminRequest),
+    /// Returns the [`login::change_receipts::ChangeReceipt`] for the id in [`CHANGE_ID_HEADER`], or `null`.
+    Receipt,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,6 +107,7 @@ pub(super) type HelpDeskRefusal = (u16, String);
 pub(super) async fn answer(
     verifier: &Arc<VerifierServer>,
     token: Option<SecretText>,
+    change_id: Option<SecretText>,
     body: &[u8],
 ) -> std::result::Result<LoginOperatorResponse, HelpDeskRefusal> {
     let HelpDeskRequestBody { order: request, .. } = serde_json::from_slice(body).map_err(|_| {
@@ -116,6 +121,7 @@ pub(super) async fn answer(
     let credentials = MemberCredentials {
         desk: &desk,
         token: &token,
+        change_id: change_id.as_ref(),
     };
 
     execute(verifier, credentials, request)
@@ -167,6 +173,10 @@ async fn execute(
         HelpDeskRequest::Administer(request) => {
             return administration::execute(context, credentials, request)
                 .map(LoginOperatorResponse::Administration);
+        }
+        HelpDeskRequest::Receipt => {
+            let receipt = context.run_blocking(|login| login.change_receipt(credentials))?;
+            return Ok(LoginOperatorResponse::Receipt(receipt));
         }
         HelpDeskRequest::Status => operator::LoginOperatorRequest::Status,
         HelpDeskRequest::Days(count) => operator::LoginOperatorRequest::Days(count.min(MAX_ROWS)),

@@ -247,8 +247,11 @@ async fn serve_console(verifier: Arc<VerifierServer>, stream: UnixStream) {
         |head, body| async move {
             let field = head.headers.get(AUTHORIZATION);
             let token = field.and_then(|field| bearer_token(field.to_str().ok()?));
+            let field = head.headers.get(help_desk::CHANGE_ID_HEADER);
+            let change_id = field.and_then(|field| field.to_str().ok());
+            let change_id = change_id.map(|id| login::SecretText(id.to_owned()));
             verifier.refresh_if_stale();
-            match help_desk::answer(verifier, token, &body).await {
+            match help_desk::answer(verifier, token, change_id, &body).await {
                 Ok(answer) => json_reply(200, &answer),
                 Err((status, text)) => reply(status, "text/plain", text.into(), None),
             }

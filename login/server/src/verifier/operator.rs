@@ -193,6 +193,7 @@ pub(super) enum LoginOperatorResponse {
     Apps(AppListResponse),
     Comparison(AppComparison),
     Membership(ConsoleMembership),
+    Receipt(Option<login::change_receipts::ChangeReceipt>),
     Warnings(Vec<String>),
     Administration(super::administration::ConsoleAdminResponse),
     /// The backup file and its length.
