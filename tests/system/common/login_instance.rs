@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
@@ -31,6 +31,8 @@ pub struct LoginInstance {
     /// What runs as verifier and portal, and with which further variables.
     pub program: PathBuf,
     pub environment: Vec<(String, String)>,
+    /// What runs the commands.
+    pub commands: PathBuf,
     pub dtas: [Dta; 2],
     pub customer: TestCustomer,
     monitors: [u16; 2],
@@ -43,7 +45,12 @@ impl LoginInstance {
 
     /// Everything but the service itself.
     pub fn prepare(scheme: &str) -> Self {
-        let dtas = ["one", "two"].map(Self::unlocked_dta);
+        Self::prepare_by(dta(), scheme)
+    }
+
+    /// The same, with `program` for every command and process.
+    pub fn prepare_by(program: &Path, scheme: &str) -> Self {
+        let dtas = ["one", "two"].map(|name| Self::unlocked_dta_by(program, name));
         let customer = TestCustomer::register(&[&dtas[0], &dtas[1]], "login");
         let port = free_port();
         let instance = Self {
@@ -53,8 +60,9 @@ impl LoginInstance {
             port,
             clock: None,
             postgres: None,
-            program: dta().to_owned(),
+            program: program.to_owned(),
             environment: Vec::new(),
+            commands: program.to_owned(),
             dtas,
             customer,
             monitors: [free_port(), free_port()],
@@ -106,7 +114,12 @@ impl LoginInstance {
 
     /// An unlocked D-TA that allows the suite of MIRACL's client too.
     pub fn unlocked_dta(name: &str) -> Dta {
+        Self::unlocked_dta_by(dta(), name)
+    }
+
+    fn unlocked_dta_by(program: &Path, name: &str) -> Dta {
         let mut dta = Dta::before_the_ceremony(name, 1, 1);
+        dta.program = program.to_owned();
         let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
         fs::write(
             dta.path("plan.toml"),
@@ -206,7 +219,7 @@ impl LoginInstance {
     }
 
     pub fn run(&self, line: &str) -> CommandOutput {
-        self.command(dta(), line).output().unwrap().into()
+        self.command(&self.commands, line).output().unwrap().into()
     }
 
     #[track_caller]

@@ -20,6 +20,14 @@ pub fn dta() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_dta"))
 }
 
+/// The folder in which `packaging/scripts/last-release.sh` builds the release before this one.
+pub const LAST_RELEASE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/release-0.9.0");
+
+/// That release's `dta`.
+pub fn last_release() -> PathBuf {
+    Path::new(LAST_RELEASE_DIR).join("release/dta")
+}
+
 /// The program that runs the authority for `program`. `test.sh` names `dta-authority`, since Cargo builds it only for a
 /// whole workspace. Otherwise, and for an earlier release, it is `program` itself.
 pub fn authority_for(program: &Path) -> PathBuf {

@@ -1,6 +1,7 @@
 //! Data stored by earlier releases still works: the fixtures in `tests/compat`.
 
 mod logins;
+mod upgrade;
 
 use std::collections::BTreeSet;
 use std::path::Path;

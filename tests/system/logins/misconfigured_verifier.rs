@@ -18,6 +18,7 @@ use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::phone::SimulatedPhone;
 use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{ServerProcess, dta, wait_for};
+use crate::common::shell_commands::assert_contains;
 use crate::common::write_private;
 
 const APP: &str = "app --refresh-tokens --redirect https://app.example/cb";
@@ -463,4 +464,34 @@ fn a_dump_is_noticed_by_a_verifier_with_an_empty_disk() {
             .contains("an older copy")
     );
     assert!(!alice.is_still_in() && serves(&instance, instance.port, "app"));
+}
+
+#[test]
+fn a_verifier_does_not_start_beside_one_before_the_oldest_peer() {
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    instance.verifier = None;
+
+    // This machine's own predecessor is no obstacle, even if it was killed.
+    let sql = |instance: &LoginInstance, text| instance.cluster().sql("login", text);
+    sql(&instance, "UPDATE verifier SET release = '0.8.0 (e58d71c)'");
+    instance.start_verifier();
+
+    instance.verifier = None;
+    sql(
+        &instance,
+        "UPDATE verifier SET release = '0.8.0 (e58d71c)', name = 'old'",
+    );
+    let refusal = instance
+        .run(&format!("verifier --config {ETC}/verifier.toml"))
+        .failed(4);
+    assert_contains(
+        &refusal,
+        "the verifier old, which has used this database in the last three minutes, runs a release before 0.9.0",
+    );
+    assert_contains(&refusal, "install release 0.9.0");
+
+    sql(&instance, "UPDATE verifier SET seen_at = seen_at - 180");
+    instance.start_verifier();
 }
