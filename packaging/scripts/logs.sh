@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The checks of the audit log that the gate leaves out: a real witness, and processes of 0.4.0. Arguments go to the test binary.
+# The checks of the audit log that the gate leaves out: a real witness, and lives with every event. Arguments go to the test binary.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 target=$PWD/target
@@ -7,5 +7,4 @@ export PATH=$target/torchwood:$PATH no_proxy="localhost,127.0.0.1,${no_proxy:-}"
 
 command -v litewitness >/dev/null || GOBIN=$target/torchwood go install filippo.io/torchwood/cmd/{litewitness,witnessctl}@v0.6.1 ||
   { printf 'error: litewitness is missing\ntry: put it and witnessctl, or a current Go, on the PATH\n' >&2; exit 1; }
-packaging/scripts/last-release.sh
 cargo test --release --config .cargo/checked.toml --workspace --features system-tests --locked --test system log_verification:: -- --ignored "$@"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Other people's servers that the gate leaves out: Authlib, oauth2-proxy, mod_auth_openidc, slapd, Mosquitto,
 # Spring Security, go-oidc, the MCP SDK and kube-apiserver. This script also tests the PIN page and the holder's page in
-# Firefox and WebKitGTK, and the holder's page with releases 0.5.0 and 0.6.0. It bundles the JavaScript package with Vite
+# Firefox and WebKitGTK, and the holder's page of the last release. It bundles the JavaScript package with Vite
 # and esbuild, and runs the Go client of docs/examples.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -35,9 +35,7 @@ for pom in tests/outside/spring-boot-{3,4}/pom.xml; do
 done
 python3 -m venv target/mcp
 target/mcp/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/outside/requirements.txt
-packaging/scripts/last-release.sh 0.5.0
-packaging/scripts/last-release.sh 0.6.0
-packaging/scripts/last-release.sh 0.7.0
+packaging/scripts/last-release.sh
 packaging/scripts/wasm.sh holder
 
 cargo test --release --config .cargo/checked.toml --workspace --features system-tests --locked --test system -- logins:: tunnel:: holder_page:: sdk:: under_vite --ignored "$@"

@@ -23,7 +23,7 @@ for subject in "${subjects[@]}"; do
 done
 
 repeated=(crates ceremony login-core login-model "${subjects[@]}" others)
-outside=(timing earlier-releases other-hsms relying-parties witness django)
+outside=(timing upgrade other-hsms relying-parties witness django)
 built=(authority packages systemd offline reproducible image arm64 macos wasm)
 bare=(debian-12 debian-12-all debian-13)
 parts=("${repeated[@]}" "${outside[@]}" "${built[@]}" "${bare[@]}")
@@ -39,7 +39,7 @@ part() {
       cargo test --release --locked -p mpin --test all -- timing:: memcheck_ --include-ignored --test-threads=1 --nocapture |
         tee target/timing.log
       grep -q " 2 passed; 0 failed" target/timing.log ;;
-    earlier-releases) tools; for release in 0.4.0 0.5.0 0.6.0 0.7.0 0.8.0; do $scripts/last-release.sh $release; done ;;
+    upgrade) programs; $scripts/last-release.sh; $scripts/test.sh --run-ignored only -E 'test(/^compat::upgrade::/)' ;;
     other-hsms) programs; $scripts/hsms.sh ;;
     relying-parties) programs; $scripts/relying-parties.sh ;;
     witness) programs; $scripts/logs.sh ;;

@@ -108,7 +108,7 @@ for path in tests/package/*.sh; do
   check_substitutions
 
   # A new way to read a page would go unchecked. $manual is the manual of an earlier release, which cannot change.
-  known="$SED_CALL|\\(lines |\\bfollow |^[A-Z]\\w*=\\S+\\.md|\\\$manual|copy_by |\\\$work/\\w+\\.md"
+  known="$SED_CALL|\\(lines |\\bfollow |^[A-Z]\\w*=\\S+\\.md|\\\$manual|\\\$work/\\w+\\.md"
   case $script in
     containers.sh) known+='|^ *open && ' ;;
     offline.sh) known+='|^ *awk -v wanted' ;;

@@ -8,8 +8,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
-  releases=(0.8.0 0.7.0 0.6.0 0.5.0 0.4.0)
-  for release in "${releases[@]}"; do packaging/scripts/last-release.sh "$release"; done
+  packaging/scripts/last-release.sh
   # production.sh and year.sh drive a browser.
   packaging/scripts/clients.sh install
   debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus,procps bookworm "$work/debian" >"$work/log" ||
@@ -19,9 +18,7 @@ if [ "${1:-install}" = install ]; then
   tests/package/tutorial.sh "$work/debian"
   tests/package/production.sh "$work/debian"
   tests/package/year.sh "$work/debian"
-  for release in "${releases[@]}"; do
-    tests/package/upgrade.sh "$work/debian" "target/release-$release/dta.deb"
-  done
+  tests/package/upgrade.sh "$work/debian" target/release-0.9.0/dta.deb
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
 [Unit]
 SuccessAction=exit

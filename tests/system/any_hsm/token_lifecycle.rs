@@ -5,9 +5,9 @@ use std::fs;
 use hsm::HsmError;
 
 use super::end_to_end::issue_share;
-use super::rig::{CHECK, HOLDERS, HsmRig, INIT, PLAN, assert_output, project_path};
+use super::rig::{CHECK, HOLDERS, HsmRig, INIT, PLAN, assert_output};
 use crate::common::customer::TestCustomer;
-use crate::common::process::{CommandOutput, ServerProcess};
+use crate::common::process::{CommandOutput, ServerProcess, last_release};
 
 #[test]
 fn a_token_and_a_key_that_come_after_the_process_are_found() {
@@ -113,7 +113,7 @@ fn a_daemon_that_restarted_is_found_again() {
 #[test]
 #[ignore = "needs the last release"]
 fn an_unlocked_authority_of_the_last_release_goes_on_with_this_hsm_process() {
-    let release = project_path("target/last-release/release/dta");
+    let release = last_release();
     let mut rig = HsmRig::softhsm();
     let old = |rig: &HsmRig, line: &str| {
         CommandOutput::from(rig.command(&release, line).output().unwrap()).ok()

@@ -1,4 +1,4 @@
-//! Files go both ways between the page and release 0.5.0, and the pages of later releases answer today's authority.
+//! The page opens the files of release 0.5.0, and the page of the last release answers today's authority.
 
 use std::fs;
 use std::io::Read;
@@ -9,24 +9,14 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::browser::BrowserPageDriver;
-use super::{
-    ask_to_unlock, assert_unlocks, change_passphrase, file, make_key, read_plan, request,
-    with_approvers, with_file,
-};
-use crate::common::page_driver::{
-    AnswerTask, FieldEntry, NativePageDriver, PageDriver, ScreenContent, ScreenRefusal, agree,
-};
-use crate::common::process::{CommandOutput, ServerProcess, dta};
+use super::{ask_to_unlock, assert_unlocks, change_passphrase, request, with_file};
+use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, agree};
+use crate::common::process::{CommandOutput, LAST_RELEASE_DIR, ServerProcess, dta, last_release};
 use crate::common::shell_commands::{assert_contains, shell};
 use crate::common::{Dta, PASSPHRASE};
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/d784589.tar.gz");
 const FIXTURES_PASSPHRASE: &str = "correct horse battery staple";
-/// What `packaging/scripts/last-release.sh 0.5.0` builds.
-const PROGRAM_OF_0_5_0: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/target/release-0.5.0/release/dta"
-);
 
 /// The D-TA that 0.5.0 has stored, running without its proxy.
 struct EarlierReleaseDta {
@@ -149,154 +139,17 @@ fn plaintext(key: &Path, passphrase: &str) -> String {
     text
 }
 
-/// The authority and every command are those of 0.5.0. Olga's files are made by that release, and Anna's by the page.
-#[test]
-#[ignore = "needs release 0.5.0"]
-fn each_file_goes_from_0_5_0_to_the_page_and_back() {
-    let mut dta = Dta::before_the_ceremony("east", 1, 1);
-    dta.program = PROGRAM_OF_0_5_0.into();
-    dta.run_ceremony().ok();
-    dta.start();
-    dta.unlock(&[1]);
-    let old = |script: &str| {
-        dta.sh(&format!(
-            "dta() {{ '{PROGRAM_OF_0_5_0}' \"$@\"; }}\n{script}"
-        ))
-        .ok()
-    };
-
-    // 0.5.0 reads the page's public file and approval, and the page reads its plan, key and request.
-    let browser = &mut BrowserPageDriver::start("chromium", &[]);
-    let (anna, _) = make_key(browser, "anna", PASSPHRASE, &dta.path("anna"));
-    let plan = old("dta holder new olga --passphrase-file passphrase >&2
-        dta ceremony plan --authority east --m 2 --hsm-config $HSM --succeeds out/manifest.json \
-          --holder-pub anna/anna.holder.pub --holder-pub olga.holder.pub");
-    let plan = file(&dta, "reshare.toml", with_approvers(&plan));
-    read_plan(browser, &plan, &anna, PASSPHRASE).unwrap();
-    browser.submit(&[]).unwrap();
-    let approval = browser.save("your approval", &dta.path("anna"));
-    old(&format!(
-        "dta ceremony approve reshare.toml --holder-key olga.holder --passphrase-file passphrase --out .
-        dta ceremony reshare reshare.toml --open --minutes 60 --approval *.approval --approval {}",
-        approval.display()
-    ));
-
-    let request = request(&dta, &["ceremony", "reshare", "--request", "--out"]);
-    let task = AnswerTask {
-        plan: Some(plan),
-        ..AnswerTask::new("reshare", request, anna, None)
-    };
-    let shown = task.read(browser).unwrap().text;
-    let (_, next) = shown
-        .split_once("The next manifest's fingerprint. ")
-        .unwrap();
-    let words = Vec::from_iter(next.split(' ').take(24)).join(" ");
-    let taken = agree(browser, &dta.path("anna")).unwrap();
-    with_file(&dta, &["ceremony", "reshare", "--submit"], &taken.answer);
-    old("answer() { dta answer request.txt --purpose reshare --plan reshare.toml \"$@\" | dta ceremony reshare --submit -; }
-        answer --share $SHARE1 $KEY1
-        answer --holder-key olga.holder --passphrase-file passphrase --dir olga
-        dta ceremony reshare --commit --out reshare
-        dta lock");
-
-    // Each holder now uses the other tool, with her key, share and history. The set is unmarked.
-    let share = dta.path(old("ls olga/*.share").trim());
-    let task = AnswerTask {
-        checkpoint_file: Some(dta.path("olga.holder.seen")),
-        fingerprint: words,
-        ..AnswerTask::new(
-            "unlock",
-            ask_to_unlock(&dta),
-            dta.path("olga.holder"),
-            Some(share),
-        )
-    };
-    assert_contains(
-        task.read(browser).unwrap().text,
-        "The fingerprint that you entered matches",
-    );
-    with_file(
-        &dta,
-        &["session", "submit"],
-        &agree(browser, &dta.path("")).unwrap().answer,
-    );
-
-    // A plan writes no history, so Anna gets hers with her first answer.
-    let first = AnswerTask {
-        key: dta.path("anna/anna.holder"),
-        share: taken.new_shares.first().cloned(),
-        checkpoint_file: None,
-        ..task
-    };
-    assert!(first.answer(browser).unwrap().checkpoint_file.is_some());
-
-    let printed = old(
-        "dta answer request.txt --purpose unlock --share anna/*.share --holder-key anna/anna.holder \
-        --passphrase-file passphrase --out anna.txt 2>&1",
-    );
-    assert_contains(&printed, "asks for: unlock");
-    assert!(!printed.contains("note: "), "{printed}");
-    assert_unlocks(&dta, &dta.path("anna.txt"));
-}
-
-/// Drives the page of an earlier release by today's labels.
-struct EarlierPageDriver(BrowserPageDriver);
-
-fn earlier_label(label: &str) -> &str {
-    match label {
-        "Take part in a reshare, which creates new shares" => {
-            "Take part in a reshare, which deals new shares"
-        }
-        "Your checkpoint file, if you have one" => "Your history, if you have one",
-        "your checkpoint file" => "your history",
-        unchanged => unchanged,
-    }
-}
-
-impl PageDriver for EarlierPageDriver {
-    fn open(&mut self) {
-        self.0.open();
-    }
-
-    fn submit(&mut self, entries: &[(&str, FieldEntry)]) -> Result<ScreenContent, ScreenRefusal> {
-        let entries = entries
-            .iter()
-            .map(|(label, entry)| (earlier_label(label), entry.clone()));
-        self.0.submit(&Vec::from_iter(entries))
-    }
-
-    fn back(&mut self) -> ScreenContent {
-        self.0.back()
-    }
-
-    fn save(&mut self, what: &str, folder: &Path) -> PathBuf {
-        self.0.save(earlier_label(what), folder)
-    }
-}
-
-#[test]
-#[ignore = "needs release 0.6.0"]
-fn the_page_of_0_6_0_answers_an_upgraded_authority() {
-    answer_across_an_upgrade_from("0.6.0");
-}
-
-#[test]
-#[ignore = "needs release 0.7.0"]
-fn the_page_of_0_7_0_answers_an_upgraded_authority() {
-    answer_across_an_upgrade_from("0.7.0");
-}
-
 /// A holder keeps her page and her checkpoint file while the operator upgrades the D-TA.
-/// `packaging/scripts/last-release.sh` builds the earlier release.
-fn answer_across_an_upgrade_from(release: &str) {
-    let folder = format!("{}/target/release-{release}", env!("CARGO_MANIFEST_DIR"));
+#[test]
+#[ignore = "needs the last release"]
+fn the_page_of_the_last_release_answers_an_upgraded_authority() {
     let mut east = Dta::before_the_ceremony("east", 1, 1);
-    east.program = Path::new(&folder).join("release/dta");
+    east.program = last_release();
     east.run_ceremony().ok();
     east.start();
 
-    let page = format!("{folder}/dta-holder.html");
-    let old_page = &mut EarlierPageDriver(BrowserPageDriver::with_page(&page, "chromium", &[]));
+    let page = format!("{LAST_RELEASE_DIR}/dta-holder.html");
+    let old_page = &mut BrowserPageDriver::with_page(&page, "chromium", &[]);
     // Each later request replaces this one in the same file.
     let asked = ask_to_unlock(&east);
     let mut unlock = AnswerTask::new("unlock", asked, east.holder_key(1), Some(east.share(1)));

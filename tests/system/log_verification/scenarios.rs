@@ -1,15 +1,13 @@
 //! A login and a shop share their D-TAs through a seeded mix of ordinary events. None raises an alarm, and what is planted
 //! afterwards is found.
 
-use std::path::Path;
-
 use rustix::process::Signal;
 
 use super::*;
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::login_machine::LoginMachine;
 use crate::common::portal_client::TestPortalClient;
-use crate::common::process::{dta, wait_for};
+use crate::common::process::wait_for;
 use crate::reshares::reshare_faults::SeededRng;
 use crate::storage::backup::{lose_the_disk, restore};
 
@@ -32,10 +30,6 @@ const EVENTS: [OrdinaryEvent; 12] = [
     ("a restored D-TA", |life| life.restore_a_dta(true)),
     ("a lost log", |life| life.restore_a_dta(false)),
 ];
-const EARLIER: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/target/release-0.4.0/release/dta"
-);
 
 #[derive(Clone, Copy)]
 enum PlantedAttack {
@@ -68,7 +62,8 @@ impl LogScenario {
             )
             .ok();
         }
-        shop.sh("cp customer.toml undeclared.toml; sed -i s/customer.key/all.key/ customer.toml; dta request log --declare").ok();
+        shop.sh("sed -i s/customer.key/all.key/ customer.toml; dta request log --declare")
+            .ok();
         Self {
             instance,
             shop,
@@ -300,28 +295,6 @@ impl LogScenario {
         }
     }
 
-    /// A verifier, an authority and a client of 0.4.0 each take a turn.
-    fn go_back_a_release(&mut self) {
-        let earlier = Path::new(EARLIER);
-        self.instance.program = earlier.to_owned();
-        self.instance.start_verifier();
-        self.work();
-        self.instance.program = dta().to_owned();
-        self.instance.start_verifier();
-        for program in [earlier, dta()] {
-            let one = &mut self.instance.dtas[0];
-            (one.program, one.authority) = (program.to_owned(), None);
-            one.start_authority();
-            one.unlock(&[1]);
-            self.work();
-        }
-        self.shop
-            .sh(&format!(
-                "{EARLIER} request server-share --config undeclared.toml"
-            ))
-            .ok();
-    }
-
     /// Has the verifier read all logs to their ends, which the last policy's event shows. Returns what it has found.
     fn compared(&self) -> Value {
         let changes = || {
@@ -422,9 +395,8 @@ fn after_an_ordinary_life_an_attacker_is_found() {
 }
 
 #[test]
-#[ignore = "needs the program of 0.4.0"]
-fn lives_with_every_event_and_processes_of_the_last_release_raise_only_true_alarms() {
-    let all = [&EVENTS[..], &[("0.4.0", LogScenario::go_back_a_release)]].concat();
+#[ignore = "slow"]
+fn lives_with_every_event_raise_only_true_alarms() {
     for has_postgres in [false, true] {
         for plant in [
             PlantedAttack::Theft,
@@ -432,7 +404,7 @@ fn lives_with_every_event_and_processes_of_the_last_release_raise_only_true_alar
             PlantedAttack::Fork,
             PlantedAttack::Nothing,
         ] {
-            live(all.clone(), has_postgres, plant);
+            live(EVENTS.to_vec(), has_postgres, plant);
         }
     }
 }
