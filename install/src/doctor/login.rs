@@ -352,7 +352,7 @@ impl InstanceChecker<'_> {
 
     /// The warning about old customers that only this machine's record of the last key change names.
     fn untracked_customers_warning(&mut self, status: &VerifierStatus) -> Option<String> {
-        let findings = &status.logs.as_ref()?.findings;
+        let findings = &status.logs.findings;
         let untracked =
             crate::untracked_old_customers(&self.directory.join("verifier.toml"), findings);
         status_text::unsuspended_warning(&self.ok_or_record(DoctorTopic::Keys, untracked)?)

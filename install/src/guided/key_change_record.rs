@@ -188,8 +188,9 @@ impl KeyChangeRecord {
     /// Whether the first sign of a compromise is later than the request, so that the attacker may have copied its key
     /// too.
     pub(super) fn may_be_stolen(&self, status: Option<&VerifierStatus>) -> bool {
-        let logs = status.and_then(|status| status.logs.as_ref());
-        let unknown = logs.iter().flat_map(|logs| &logs.findings.unknown);
+        let unknown = status
+            .iter()
+            .flat_map(|status| &status.logs.findings.unknown);
         let first = unknown.map(|request| request.at).min();
         first.is_some_and(|first| first > self.made)
     }

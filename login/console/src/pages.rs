@@ -138,7 +138,7 @@ impl PageContext<'_> {
         events: &[LoginEvent],
     ) -> BufferedResponse {
         let counts = &status.counts;
-        let logs = status.logs.clone().unwrap_or_default();
+        let logs = &status.logs;
         let figures = [
             ("Users", counts.users),
             ("Devices", counts.devices),

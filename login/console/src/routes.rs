@@ -200,10 +200,7 @@ impl ConsoleRequest<'_> {
                 ConsoleAction::Acknowledge(last) => {
                     let status: login_server::verifier::VerifierStatus =
                         self.send(HelpDeskRequest::Status).await?;
-                    pages::review::for_acknowledgement(
-                        status.logs.unwrap_or_default().findings,
-                        *last,
-                    )
+                    pages::review::for_acknowledgement(status.logs.findings, *last)
                 }
             };
             Ok(self.context.review(review, ticket))

@@ -226,7 +226,7 @@ fn acknowledge(verifier_args: &VerifierArgs, yes: bool) -> Result {
     let status: login_server::verifier::VerifierStatus =
         call_verifier(&verifier_args.config()?, &LoginOperatorRequest::Status)?;
     let undelivered = status.undelivered_conditions();
-    let mut findings = status.logs.unwrap_or_default().findings;
+    let mut findings = status.logs.findings;
     let forgotten = install::untracked_old_customers(&verifier_args.path()?, &findings)?;
     findings.unsuspended.extend(forgotten.iter().cloned());
 

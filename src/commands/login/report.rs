@@ -370,11 +370,11 @@ pub(crate) fn print_status(status: &VerifierStatus) {
     }
 
     for check in status.checks() {
-        match (&check.topic, &status.logs) {
+        match check.topic {
             // This screen has room for the requests themselves, and for the remedy as commands.
-            (HealthTopic::KeyTheft, Some(logs)) => {
-                print!("{}", format_unknown_requests(&logs.findings));
-                print_alarm_steps(&logs.accounts);
+            HealthTopic::KeyTheft => {
+                print!("{}", format_unknown_requests(&status.logs.findings));
+                print_alarm_steps(&status.logs.accounts);
             }
             _ => print!("{}", format_check(&check)),
         }

@@ -34,10 +34,7 @@ pub(super) fn check_key_change(
     pinned: &client::Config,
     answers: &[ReceivedAnswer],
 ) -> Result<CheckedKeyChange> {
-    let has_alarm = status
-        .logs
-        .as_ref()
-        .is_some_and(|logs| logs.findings.unacknowledged() > 0);
+    let has_alarm = status.logs.findings.unacknowledged() > 0;
     let is_stolen = args.stolen || has_alarm;
 
     let key = usable_key(instance, key_change, status)?;
@@ -80,16 +77,6 @@ fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Resu
     };
     let counts = &status.counts;
 
-    if status
-        .logs
-        .as_ref()
-        .is_none_or(|logs| logs.accounts.is_empty())
-    {
-        return refusal(
-            "the verifier on this machine runs an earlier release",
-            "restart it",
-        );
-    }
     if status
         .cluster
         .as_ref()

@@ -385,17 +385,12 @@ fn acknowledge_alarm(
     agreed: &ConfirmedKeyChange,
 ) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
-    let findings = status.logs.unwrap_or_default().findings;
+    let findings = status.logs.findings;
 
     if may_acknowledge(&findings, in_use, answers_a_theft, agreed)? {
         call_verifier::<VerifierStatus>(
             config,
             &LoginOperatorRequest::Acknowledge(findings.found),
-        )?;
-        // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
-        call_verifier::<()>(
-            config,
-            &LoginOperatorRequest::AwaitSuspension(findings.unsuspended),
         )?;
         terminal_io::print_line("The alarm about the old signing key is acknowledged.");
     }

@@ -121,7 +121,7 @@ pub(super) fn print_summary(
 
 pub(super) fn print_next_steps(config: &Config, agreed: &ConfirmedKeyChange) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
-    let open = status.logs.unwrap_or_default().findings.unsuspended;
+    let open = status.logs.findings.unsuspended;
 
     print_jwks_step(agreed);
     for UnsuspendedCustomer { dta, customer, .. } in &agreed.to_suspend {

@@ -72,6 +72,7 @@ mod tests {
     fn the_console_shows_a_degraded_condition_without_its_cause() {
         let status = serde_json::json!({
             "issuing": true, "users": 1, "devices": 1, "locked": 0, "owed": 0, "dtas": {},
+            "mails": 0, "logouts": 0, "devices_to_move": 0, "users_to_move": 0, "waiting_for": [], "logs": {},
             "degraded": [
                 {
                     "condition": "any", "level": "warn", "message": "it has failed: /a/path",
@@ -95,6 +96,7 @@ mod tests {
         let shown = |more: serde_json::Value| {
             let mut status = serde_json::json!({
                 "issuing": true, "users": 1, "devices": 1, "locked": 0, "owed": 0, "covered_until": 86_400,
+                "mails": 0, "logouts": 0, "devices_to_move": 0, "users_to_move": 0, "waiting_for": [], "logs": {},
                 "dtas": { "east": locked },
             });
             for (key, value) in more.as_object().expect("an object") {

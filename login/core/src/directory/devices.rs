@@ -22,24 +22,17 @@ pub struct LoginStoreStatistics {
     /// The time until which every device has permits. `None` if no device needs any.
     pub covered_until: Option<Seconds>,
     /// Mails in the outbox.
-    #[serde(default)]
     pub mails: u32,
     /// Logouts that applications have not taken yet.
-    #[serde(default)]
     pub logouts: u32,
     /// The devices in use under an earlier master key, and their users. During a move, only those that can move count.
-    #[serde(default)]
     pub devices_to_move: u32,
-    #[serde(default)]
     pub users_to_move: u32,
     /// Until when they can log in and move.
-    #[serde(default)]
     pub move_until: Option<Seconds>,
     /// When the database was last put back.
-    #[serde(default)]
     pub restored_at: Option<Seconds>,
     /// The D-TAs whose lists of revocations it has been waiting for since.
-    #[serde(default)]
     pub waiting_for: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<crate::RollbackAlarm>,

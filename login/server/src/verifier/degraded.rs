@@ -235,9 +235,7 @@ impl VerifierStatus {
     /// The conditions that the other members imply.
     fn implied_conditions(&self) -> Vec<VerifierCondition> {
         let mut implied = Vec::from_iter(self.counts.rollback.map(VerifierCondition::RolledBack));
-        if let Some(logs) = &self.logs
-            && let Some(warning) = status_text::unattributed_warning(&logs.findings)
-        {
+        if let Some(warning) = status_text::unattributed_warning(&self.logs.findings) {
             implied.push(VerifierCondition::RequestsUnattributed { warning });
         }
         if let Some(cluster) = &self.cluster

@@ -113,7 +113,7 @@ impl VerifierStatus {
                 "if the D-TA is reachable, check that the signing key has the `revoke` role there",
             ));
         }
-        checks.extend(logs.iter().flat_map(|logs| self.log_checks(logs)));
+        checks.extend(self.log_checks(logs));
         checks.extend(counts.last_import.as_ref().map(import_check));
 
         if !unapplied.is_empty() {
@@ -467,8 +467,12 @@ mod tests {
 
     /// The checks that have not passed, in a status with these members.
     fn faults(members: Value) -> Vec<HealthCheck> {
-        let mut status = json!({ "issuing": true, "users": 1, "devices": 1, "locked": 0, "owed": 0, "dtas": {} });
-        for (key, value) in members.as_object().unwrap() {
+        let mut status = json!(login::devices::LoginStoreStatistics::default());
+        let healthy = json!({ "issuing": true, "users": 1, "devices": 1, "dtas": {}, "logs": {} });
+        for (key, value) in [&healthy, &members]
+            .into_iter()
+            .flat_map(|it| it.as_object().unwrap())
+        {
             status[key] = value.clone();
         }
 

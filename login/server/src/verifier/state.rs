@@ -140,9 +140,7 @@ pub struct VerifierStatus {
     /// The applications whose tables have changed here, and whose change is not in force.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unapplied: Vec<String>,
-    /// A verifier of an earlier release reports none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub logs: Option<DtaLogsStatus>,
+    pub logs: DtaLogsStatus,
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<LoginClusterStatus>,
@@ -469,11 +467,11 @@ impl VerifierContext {
             shared_address: lock(&self.verifier.sign_in_addresses).shared_address(),
             lacks_lists: spare.map(|_| self.lacks_lists()),
             unapplied: block_in_place(|| lock(&self.verifier.cluster_state).apps.pending_ids()),
-            logs: Some(DtaLogsStatus {
+            logs: DtaLogsStatus {
                 findings: self.run_blocking(|login| login.log_findings())?,
                 unchecked: lock(&self.verifier.unchecked_logs).clone(),
                 accounts: self.loaded.accounts.clone(),
-            }),
+            },
             cluster: durability.map(|durability| LoginClusterStatus {
                 durability,
                 verifiers,
@@ -672,7 +670,6 @@ impl MonitoredProcess for VerifierServer {
             );
         }
 
-        let logs = logs.unwrap_or_default();
         scrape.gauge(
             "dta_login_unknown_requests",
             "Unacknowledged requests that somebody else made with the login service's signing key.",

@@ -33,7 +33,6 @@ fn a_verifier_with_another_signing_key_or_an_incomplete_state_changes_no_keys() 
     assert_eq!(refusal_to_change(&json!({}), false), None);
     for (changes, refusal) in [
         (json!({ "reason": "signing-key" }), "signing key differs"),
-        (json!({ "logs": null }), "runs an earlier release"),
         (
             json!({ "waiting_for": ["east"] }),
             "waiting for revocation lists",
