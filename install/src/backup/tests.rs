@@ -34,6 +34,30 @@ fn a_d_tas_backup_has_no_secret_even_if_the_operator_lists_it() {
 }
 
 #[test]
+fn a_private_key_is_left_out_in_any_encoding() {
+    let machine = TestMachine::with_dta_files("");
+    machine.write("etc/dta/east/backup-files", "kept.txt");
+    let key = "AGE-SECRET-KEY-1";
+    for saved in [
+        [b"# Schl\xfcssel\n", key.as_bytes()].concat(),
+        Vec::from_iter(key.encode_utf16().flat_map(u16::to_le_bytes)),
+    ] {
+        machine.write("etc/dta/east/kept.txt", &saved);
+        let captured = captured_text(&machine);
+        assert!(!captured.contains(&hex::encode(&saved)) && !captured.contains(r"A\u0000G"));
+    }
+}
+
+#[test]
+fn a_backup_fails_with_a_configuration_that_is_not_utf_8() {
+    let machine = TestMachine::with_dta_files("");
+    machine.write("etc/dta/east/proxy.toml", b"\n# Z\xfcrich\n");
+    machine.assert_refuses("proxy.toml: line 2 is not valid UTF-8", || {
+        ConfigBackup::capture(&machine.instance("east"), InstanceKind::Dta)
+    });
+}
+
+#[test]
 fn a_d_tas_backup_has_no_unknown_or_private_file_and_none_from_outside_its_directory() {
     let machine = TestMachine::with_dta_files("");
     machine.write("etc/dta/east/backup-files", "../west/notes");
