@@ -2,7 +2,7 @@
 //!
 //! | request | answer |
 //! |---|---|
-//! | `text FILE` | its text in UTF-8, tidied |
+//! | `text FILE` | its text in UTF-8, tidied, in which to look for PEM blocks |
 //! | `toml FILE` | its table as JSON |
 //! | `recipient SEED` | the X25519 public key derived from 32 random bytes |
 //! | `open SEED INFO ENC CIPHERTEXT` | the plaintext of a sealed reply |
@@ -30,10 +30,12 @@ pub(crate) type HostResult<T = ZeroizingBytes> = Result<T, Box<dyn std::error::E
 pub(crate) fn handle_request(request: &[u8]) -> HostResult {
     let words: Vec<_> = std::str::from_utf8(request)?.split(' ').collect();
     match words.as_slice() {
-        ["text", file] => Ok(text::tidy_and_trim(&text::decode(&decode_hex(file)?)?)
-            .as_bytes()
-            .to_vec()
-            .into()),
+        ["text", file] => Ok(
+            text::tidy_and_trim(&text::decode_lossy(&decode_hex(file)?)?)
+                .as_bytes()
+                .to_vec()
+                .into(),
+        ),
         ["toml", file] => {
             let table = text::parse_or_tidy(
                 &text::decode(&decode_hex(file)?)?,
