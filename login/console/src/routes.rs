@@ -10,7 +10,7 @@ use login::change_receipts::ChangeReceipt;
 use login::help_desk::HelpDeskChange;
 use login::imports::ImportChanges;
 use login::settings::HelpDesk;
-use login::{LoginEvent, SecretText, UserFilter};
+use login::{LoginEvent, SecretText};
 use login_server::verifier::administration::AppCredentials;
 use login_server::verifier::help_desk::HelpDeskRequest;
 use login_server::verifier::operator::{InvitationOutcome, InvitationView, UserView};
