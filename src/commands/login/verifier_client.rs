@@ -45,6 +45,15 @@ impl VerifierArgs {
         Self { instance, config }
     }
 
+    /// For a command that needs no login service. clap cannot refuse a global flag that stands before the subcommand.
+    pub(crate) fn ensure_absent(&self) -> Result {
+        let flags = [
+            ("--instance or --root", self.instance.is_given()),
+            ("--config", self.config.is_some()),
+        ];
+        cli_support::ignored_args::ensure_absent(&flags, "in this command")
+    }
+
     /// The `verifier.toml` that the flag or the variable names instead of an instance.
     pub(crate) fn explicit_path(&self) -> Option<PathBuf> {
         let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !self.instance.is_given());
