@@ -14,8 +14,6 @@ cd "$(dirname "$0")/../.."
 record=clients/wasm/BUILT
 # The JavaScript package has its modules as scripts, which every bundler takes without configuration.
 committed=(clients/python/src/dta_client/mpin.wasm login/page/dist/page.wasm clients/javascript/src/{mpin,page}-wasm.js)
-# The package does not read this file, but sites that bundled 0.6.0 have a build step that copies it.
-committed+=(clients/javascript/src/mpin.wasm)
 fresh=target/modules
 
 refuse() { printf 'error: %s\ntry: %s\n' "$1" "$2" >&2; exit 1; }
