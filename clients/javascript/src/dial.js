@@ -1,5 +1,4 @@
 // Opens a TLS connection to a D-TA: to whichever address answers, through the proxy that the environment names.
-import dns from 'node:dns/promises';
 import { once } from 'node:events';
 import http from 'node:http';
 import https from 'node:https';
@@ -16,8 +15,8 @@ import { isDistrust } from './tls.js';
 /** Common firewall rules refuse a request without this header field. */
 export const USER_AGENT = { 'user-agent': 'dta-client' };
 
-/** How long to wait for one address before also trying the next. */
-const HEAD_START_MS = 2000;
+/** How long to wait for one address before trying the next. */
+const ADDRESS_TIMEOUT_MS = 2000;
 /** How long an unused connection is kept. */
 const IDLE_MS = 5000;
 const PROXY = /^(?:http:\/\/)?(?:([^/?#\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:\/\S*)?$/i;
@@ -66,95 +65,16 @@ async function dial({ endpoint, tls: options }, signal) {
   const proxy = proxyFor(endpoint);
   const { host, port } = proxy ?? endpoint;
 
-  /** @param {string} address @param {AbortSignal} signal */
-  async function connect(address, signal) {
-    const tcp = net.connect({ host: address, port, noDelay: true });
-    try {
-      await once(tcp, 'connect', { signal });
-      if (proxy) await tunnel(tcp, proxy, endpoint, signal);
-      return await handshake(tcp, { ...options, host: endpoint.host }, signal);
-    } catch (error) {
-      tcp.destroy();
-      throw error;
-    }
-  }
-
+  const tcp = net.connect({ host, port, noDelay: true, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: ADDRESS_TIMEOUT_MS });
   try {
-    const found = await lookUp(host);
-    return await firstToAnswer(
-      found.map(({ address }) => connect.bind(null, address)),
-      signal,
-    );
+    await once(tcp, 'connect', { signal });
+    if (proxy) await tunnel(tcp, proxy, endpoint, signal);
+    return await handshake(tcp, { ...options, host: endpoint.host }, signal);
   } catch (error) {
+    tcp.destroy();
     if (!proxy || error instanceof Final) throw error;
     throw new Error(`HTTPS_PROXY ${host}:${port}: ${reason(error)}; set NO_PROXY=${endpoint.host} to bypass it`);
   }
-}
-
-/** @type {Map<string, Promise<{address: string}[]>>} */
-const lookups = new Map();
-
-/**
- * Joins a lookup that is running. None can be aborted, so those for one host could take all of Node's threads.
- * @param {string} host
- */
-function lookUp(host) {
-  const lookup = lookups.get(host) ?? dns.lookup(host, { all: true }).finally(() => lookups.delete(host));
-  lookups.set(host, lookup);
-  return lookup;
-}
-
-/**
- * Starts the attempts one after another. A slow attempt keeps running, because it may be the only one that works.
- * @param {((signal: AbortSignal) => Promise<tls.TLSSocket>)[]} waiting @param {AbortSignal} signal
- * @returns {Promise<tls.TLSSocket>}
- */
-function firstToAnswer(waiting, signal) {
-  signal.throwIfAborted();
-  return new Promise((resolve, reject) => {
-    /** @type {Set<AbortController>} */
-    const running = new Set();
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer;
-    let failure = new Error('the host name resolves to no address');
-
-    function stop() {
-      signal.removeEventListener('abort', stop);
-      clearTimeout(timer);
-      waiting.length = 0;
-      for (const attempt of running) attempt.abort();
-    }
-
-    function next() {
-      clearTimeout(timer);
-      const connect = waiting.shift();
-      if (!connect) {
-        if (running.size) return;
-        stop();
-        return reject(failure);
-      }
-      const attempt = new AbortController();
-      running.add(attempt);
-      timer = setTimeout(next, HEAD_START_MS);
-      connect(attempt.signal).then(
-        (stream) => {
-          if (attempt.signal.aborted) return stream.destroy();
-          running.delete(attempt);
-          stop();
-          return resolve(stream);
-        },
-        (error) => {
-          running.delete(attempt);
-          // A certificate error is more useful than a closed port at another address.
-          if (!(failure instanceof Final)) failure = error;
-          next();
-        },
-      );
-    }
-
-    signal.addEventListener('abort', stop);
-    next();
-  });
 }
 
 /**

@@ -165,6 +165,7 @@ OUTAGE = "(Unavailable: .*|is unavailable): a proxy or load balancer answered wi
 USER_AGENT = b"user-agent: dta-client\r\n"
 ONCE = top("attempts = 1")
 A_SECOND = top("attempts = 1\ntimeout_seconds = 1")
+AN_HOUR = top("timeout_seconds = 3600\ndeadline_seconds = 3600")
 
 
 @dataclass(frozen=True)
@@ -338,8 +339,10 @@ CASES = [
     gives_up("the deadline ends an attempt", Server(is_silent), top("timeout_seconds = 3600\ndeadline_seconds = 1")),
     Case("time-out: a proxy that drips", "failure", TIMED_OUT, A_SECOND, proxy=drips("HTTP/1.1 200 OK\r\nx: ", "x"),
          environment={"https_proxy": "{proxy}"}),
-    Case("time-out: a silent first address", "failure", REACHED, top("timeout_seconds = 3600\ndeadline_seconds = 3600"),
-         Server(host="two.test")),
+    Case("time-out: a first address that drops packets", "failure", REACHED, AN_HOUR,
+         Server(host="deaf.one.test", certificate="wildcard")),
+    Case("time-out: a silent first address", "failure", REACHED, AN_HOUR, Server(host="two.test"),
+         clients="rust python"),
 
     Case("balancer: every request has a User-Agent, and the call times out", "failure", f"{OUTAGE} 504", ONCE,
          Server(wants(USER_AGENT, answers_the_call(replies(504, ""))))),
@@ -437,7 +440,7 @@ class Listener:
 
 @contextmanager
 def listening() -> Iterator[socket.socket]:
-    """A server at 127.0.0.1 that also holds its port at the other addresses of two.test.
+    """A server at 127.0.0.1 that also holds its port at the other addresses of resolver.c.
 
     A port that is free at one address may be taken at another, by a test that runs beside this one.
     """
@@ -446,8 +449,12 @@ def listening() -> Iterator[socket.socket]:
             server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
             port = server.getsockname()[1]
             try:
-                # The first address takes connections and never answers. That of IPv6 refuses them.
+                # This address takes connections and never answers.
                 stack.enter_context(socket.create_server(("127.0.0.2", port)))
+                # This one drops packets, because its queue is full.
+                stack.enter_context(socket.create_server(("127.0.0.3", port), backlog=0))
+                stack.enter_context(socket.create_connection(("127.0.0.3", port)))
+                # That of IPv6 refuses connections.
                 stack.enter_context(socket.socket(socket.AF_INET6)).bind(("::1", port))
             except OSError as error:
                 if error.errno == errno.EADDRINUSE:
@@ -525,7 +532,6 @@ def fault_in(case: Case, client: str) -> str | None:
             **{name: text.format(proxy=proxy, port=port) for name, text in case.environment.items()},
             "LD_PRELOAD": str(Path("resolver.so").absolute()),
             "PYTHONPATH": f"{ROOT}/clients/python/src",
-            "COMPILED_WASM": str(Path("compiled").absolute()),
         }
         try:
             ran = subprocess.run(command(client), env=environment, capture_output=True, text=True, timeout=PATIENCE)

@@ -1,5 +1,6 @@
 /*
- * A resolver for names under .test, which all lead to this machine. two.test has 127.0.0.2 before 127.0.0.1.
+ * A resolver for names under .test, which all lead to this machine. Before 127.0.0.1, two.test has 127.0.0.2, and
+ * deaf.one.test has 127.0.0.3.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -11,7 +12,8 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     const char *ending = name ? strrchr(name, '.') : NULL;
     if (!ending || strcmp(ending, ".test"))
         return real(name, service, hints, found);
-    if (!strcmp(name, "two.test") && !real("127.0.0.2", service, hints, found))
+    const char *first = !strcmp(name, "two.test") ? "127.0.0.2" : !strcmp(name, "deaf.one.test") ? "127.0.0.3" : NULL;
+    if (first && !real(first, service, hints, found))
         for (; *found; found = &(*found)->ai_next) {}
     return real("127.0.0.1", service, hints, found);
 }
