@@ -6,7 +6,7 @@ import { Dialler, Final, programsAgent } from './dial.js';
 import { ConfigError, Refused, Unavailable } from './errors.js';
 import { send, signRequest, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
-import { mpin, mpinInThread } from './mpin.js';
+import { mpin } from './mpin.js';
 import { writeNote } from './notes.js';
 import { Seen, SeenLog, certificateMark } from './seen.js';
 
@@ -65,12 +65,6 @@ export class Dta {
   /** What this D-TA's proofs are bound to, in hex. @param {MasterKey} key */
   proofContext(key) {
     return Buffer.from(`dta share proof v1\n${this.pins.authority}\n${key.version}\n${key.suite}\n`).toString('hex');
-  }
-
-  /** @param {string} what @param {MasterKey} key @param {string} proof @param {string[]} statements */
-  async checkProof(what, key, proof, statements) {
-    const run = what === 'permits' ? mpinInThread : mpin;
-    await run(`check-${what}`, key.suite, key.commitment, this.proofContext(key), proof, ...statements);
   }
 
   /** @param {string} path @param {object} body @param {AbortSignal} [signal] Ends the call, as the deadline does. */

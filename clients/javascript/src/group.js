@@ -2,11 +2,16 @@
 //
 // A call that nobody waits for any more is late. It continues for a moment, so a member that is merely the slowest keeps
 // its connection, and one that lies is found out. Then it is aborted, because it would keep the process running.
-import { Refused, reason } from './errors.js';
+import { Refused, Unverified, reason } from './errors.js';
 
 /** @import { Group } from './config.js' */
 /** @import { Dta } from './dta.js' */
 /** @template T @typedef {(dta: Dta, signal?: AbortSignal) => Promise<T>} Call */
+/**
+ * Verifies answers, which costs less for several at once. Both methods throw `Unverified` for a wrong one.
+ * @template T, Whole
+ * @typedef {{combine(answers: Map<Dta, T>): Promise<Whole>, check(dta: Dta, answer: T): Promise<void>}} Combiner
+ */
 
 /** How long a healthy member may lag behind the others. */
 const GRACE_MS = 300;
@@ -37,25 +42,46 @@ export class Members {
   }
 
   /**
-   * The answers of the first t parties. Fewer are returned only if one of them `isRevoked`.
+   * The answers of the first t parties.
    * @template T
-   * @param {Call<T>} call @param {(answer: T) => boolean} isRevoked
+   * @param {Call<T>} call
    * @param {boolean} wantsSpares Whether to wait a moment for the other members, because the caller cannot check answers.
    */
-  async first(call, isRevoked, wantsSpares) {
+  async first(call, wantsSpares) {
     const race = new Race(this.#members, call);
     try {
+      await this.#awaitEnough(race, () => false);
+      if (wantsSpares) await linger([...race.running.values()], GRACE_MS);
+      return race.answers();
+    } finally {
+      race.abandon();
+    }
+  }
+
+  /**
+   * Combines the first t parties' answers that prove right, or fewer if one of them `isRevoked`.
+   * @template T, Whole
+   * @param {Call<T>} call @param {(answer: T) => boolean} isRevoked @param {Combiner<T, Whole>} combiner
+   */
+  async firstCombined(call, isRevoked, combiner) {
+    const race = new Race(this.#members, call);
+    let verified = new Map();
+    try {
       for (;;) {
-        await race.advance();
-        const [good, errors] = [race.answers(), race.errors()];
-        if (errors.some(saysRevoked)) throw errors.find(saysRevoked);
-        if (this.#areEnough([...good.keys()]) || [...good.values()].some(isRevoked)) {
-          if (wantsSpares) await linger([...race.running.values()], GRACE_MS);
-          return race.answers();
+        const answers = await this.#awaitEnough(race, isRevoked);
+        try {
+          const whole = await combiner.combine(answers);
+          verified = answers;
+          return whole;
+        } catch (error) {
+          const wrong = this.#members.find(({ dta }) => error instanceof Unverified && error.dta === dta.pins.name);
+          if (!wrong) throw error;
+          race.fail(wrong, error);
         }
-        if (!this.#areEnough([...good.keys(), ...race.running.keys()])) throw mostTelling(errors);
       }
     } finally {
+      // A member whose answer was not needed must still be found out if it lies.
+      race.checkEach((dta, answer) => (verified.has(dta) ? undefined : combiner.check(dta, answer)));
       race.abandon();
     }
   }
@@ -73,6 +99,22 @@ export class Members {
     const day = this.#inForce(days);
     if (!day) throw mostTelling(race.errors());
     return day;
+  }
+
+  /**
+   * Returns the answers once t parties have given one, or one `isRevoked`.
+   * @template T
+   * @param {Race<T>} race @param {(answer: T) => boolean} isRevoked
+   */
+  async #awaitEnough(race, isRevoked) {
+    for (;;) {
+      const good = race.answers();
+      const errors = race.errors();
+      if (errors.some(saysRevoked)) throw errors.find(saysRevoked);
+      if (this.#areEnough([...good.keys()]) || [...good.values()].some(isRevoked)) return good;
+      if (!this.#areEnough([...good.keys(), ...race.running.keys()])) throw mostTelling(errors);
+      await race.advance();
+    }
   }
 
   /**
@@ -143,10 +185,29 @@ class Race {
       this.#good.set(dta, await answer);
       member.trouble = '';
     } catch (error) {
-      this.failed.set(dta, error);
-      member.trouble = saysRevoked(error) ? '' : reasonOf(dta, error);
+      this.fail(member, error);
     }
     this.running.delete(dta);
+  }
+
+  /** Records a failed call, or an answer that has turned out to be wrong. @param {Member} member @param {unknown} error */
+  fail(member, error) {
+    this.#good.delete(member.dta);
+    this.failed.set(member.dta, error);
+    member.trouble = saysRevoked(error) ? '' : reasonOf(member.dta, error);
+  }
+
+  /**
+   * Makes `check` a part of each call, whether or not its answer has come.
+   * @param {(dta: Dta, answer: T) => unknown} check
+   */
+  checkEach(check) {
+    for (const { member, dta } of this.#lanes) {
+      const checked = Promise.resolve(this.running.get(dta)).then(async () => {
+        if (this.#good.has(dta)) await check(dta, /** @type {T} */ (this.#good.get(dta)));
+      });
+      this.running.set(dta, checked.catch((error) => this.fail(member, error)));
+    }
   }
 
   /** Waits for one more outcome. */

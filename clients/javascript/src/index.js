@@ -2,12 +2,13 @@
 // Every share is a secret: never log one.
 import { masterKeys, readConfig } from './config.js';
 import { Dta } from './dta.js';
-import { ConfigError, DtaError, Refused, Unavailable, Unverified, reason } from './errors.js';
-import { Members, saysRevoked } from './group.js';
+import { ConfigError, DtaError, Unavailable, Unverified, reason } from './errors.js';
+import { Members } from './group.js';
 import { checked } from './identity.js';
 import { ServerShare } from './issuer.js';
 import { LoginServer } from './login.js';
-import { mpin, mpinInThread } from './mpin.js';
+import { mpin } from './mpin.js';
+import { DAY_MS, PermitChunk, dateAt, isDay } from './permit-chunk.js';
 
 export { ConfigError, DtaError, LoginRefused, Refused, Unavailable, Unverified } from './errors.js';
 export { newIdentity } from './identity.js';
@@ -35,7 +36,6 @@ export { LoginServer };
 
 /** The most permits that one proof covers. */
 const CHUNK = 256;
-const DAY_MS = 86_400_000;
 
 /** Create one client and share it. */
 export class Client {
@@ -60,10 +60,10 @@ export class Client {
     const body = { identity: checked(identity), proof: true };
     const shares = await this.#ask(masterKeys(this.#config, key), async (dta, pinned, signal) => {
       const { share, proof } = await dta.issue('/v1/client-shares', pinned, body, signal);
-      await dta.checkProof('client-share', pinned, proof, [identity, share]);
+      mpin('check-client-share', pinned.suite, pinned.commitment, dta.proofContext(pinned), proof, identity, share);
       return share;
     });
-    return mpin(...this.#combining('g1', encoding, [...shares]));
+    return this.#combined('g1', encoding, shares);
   }
 
   /** @param {Options} [options] @returns {Promise<Buffer>} */
@@ -73,7 +73,7 @@ export class Client {
       mpin('check-server-share', pinned.commitment, share);
       return share;
     });
-    return mpin(...this.#combining('g2', encoding, [...shares]));
+    return this.#combined('g2', encoding, shares);
   }
 
   /**
@@ -88,23 +88,10 @@ export class Client {
     const wanted = [...new Set(Array.from(identities, checked))];
     const step = Math.max(1, Math.floor(Math.min(atOnce, CHUNK) / days));
     for (let start = 0; start < wanted.length; start += step) {
-      const batch = wanted.slice(start, start + step);
-      const given = await this.#ask(
-        keys,
-        (dta, pinned, signal) => permits(dta, pinned, batch, dates, signal),
-        { isRevoked: ({ shares }) => !Object.keys(shares).length },
-      );
-      for (const identity of batch) {
-        const revocations = [...given.values()].flatMap(({ revoked }) => revoked.get(identity) ?? []);
-        if (revocations.length) {
-          yield revocations.reduce((one, other) => ((other.requestedFrom ?? '') < (one.requestedFrom ?? '') ? other : one));
-          continue;
-        }
-        for (const [at, day] of dates.entries()) {
-          const request = this.#combining('g1', encoding, [...given].map(([dta, { shares }]) => [dta, shares[identity][at]]));
-          yield { identity, day, share: await mpinInThread(...request) };
-        }
-      }
+      const chunk = new PermitChunk(wanted.slice(start, start + step), dates, encoding);
+      const fetch = this.#withKey(keys, (dta, pinned, signal) => chunk.fetch(dta, pinned, signal));
+      if (this.#members) yield* await this.#members.firstCombined(fetch, ({ shares }) => !shares.length, chunk);
+      else yield* await chunk.combine(await this.#each(fetch));
     }
   }
 
@@ -236,11 +223,19 @@ export class Client {
    * The answers of all D-TAs, or of the first t parties of a group.
    * @template T
    * @param {MasterKey[]} keys @param {(dta: Dta, key: MasterKey, signal?: AbortSignal) => Promise<T>} call
-   * @param {{isRevoked?: (answer: T) => boolean, wantsSpares?: boolean}} [options] As for `Members.first`.
+   * @param {{wantsSpares?: boolean}} [options] As for `Members.first`.
    */
-  #ask(keys, call, { isRevoked = () => false, wantsSpares = false } = {}) {
-    const ask = believed((dta, signal) => call(dta, keys[this.#dtas.indexOf(dta)], signal));
-    return this.#members?.first(ask, isRevoked, wantsSpares) ?? this.#each(ask);
+  #ask(keys, call, { wantsSpares = false } = {}) {
+    const ask = this.#withKey(keys, call);
+    return this.#members?.first(ask, wantsSpares) ?? this.#each(ask);
+  }
+
+  /**
+   * @template T
+   * @param {MasterKey[]} keys @param {(dta: Dta, key: MasterKey, signal?: AbortSignal) => Promise<T>} call
+   */
+  #withKey(keys, call) {
+    return believed((dta, signal) => call(dta, keys[this.#dtas.indexOf(dta)], signal));
   }
 
   /**
@@ -257,15 +252,12 @@ export class Client {
     );
   }
 
-  /**
-   * The request to mpin.wasm that combines these shares.
-   * @param {'g1' | 'g2'} curve @param {string} encoding @param {[Dta, string][]} shares
-   */
-  #combining(curve, encoding, shares) {
-    if (!this.#members) return [`add-${curve}`, encoding, ...shares.map(([, share]) => share)];
+  /** @param {'g1' | 'g2'} curve @param {string} encoding @param {Map<Dta, string>} shares */
+  #combined(curve, encoding, shares) {
+    if (!this.#members) return mpin(`add-${curve}`, encoding, ...shares.values());
     // The machines of one party give the same share.
-    const ofParties = new Map(shares.map(([{ pins }, share]) => [String(pins.number), share]));
-    return [`interpolate-${curve}`, encoding, ...[...ofParties].flat()];
+    const ofParties = new Map([...shares].map(([{ pins }, share]) => [String(pins.number), share]));
+    return mpin(`interpolate-${curve}`, encoding, ...[...ofParties].flat());
   }
 }
 
@@ -292,51 +284,9 @@ async function limitsAt(dta, signal) {
   return { days: Math.min(days, atOnce, 31), atOnce };
 }
 
-/** @param {number} ms */
-const dateAt = (ms) => new Date(ms).toISOString().slice(0, 10);
-
-/** @param {string} text */
-const isDay = (text) => !Number.isNaN(Date.parse(text)) && dateAt(Date.parse(text)) === text;
-
 /** @param {string} first @param {number} days */
 function datesFrom(first, days) {
   if (!isDay(first)) throw new RangeError('firstDay: expected YYYY-MM-DD');
   if (!Number.isInteger(days) || days < 1 || days > 31) throw new RangeError('days: expected 1 to 31');
   return Array.from({ length: days }, (_, day) => dateAt(Date.parse(first) + day * DAY_MS));
-}
-
-/**
- * Returns each identity's shares, day by day, or its revocation.
- * @param {Dta} dta @param {MasterKey} key @param {string[]} identities @param {string[]} dates
- * @param {AbortSignal} [signal]
- * @returns {Promise<{shares: Record<string, string[]>, revoked: Map<string, Revoked>}>}
- */
-async function permits(dta, key, identities, dates, signal) {
-  const body = { identities, from: dates[0], days: dates.length, proof: true };
-  /** @type {{permits: {share: string}[], revoked?: {identity: string, requested_from?: string}[], proof: string}} */
-  let chunk;
-  try {
-    chunk = await dta.issue('/v1/time-permits', key, body, signal);
-  } catch (error) {
-    if (!(error instanceof Refused && saysRevoked(error) && identities.length === 1)) throw error;
-    return { shares: {}, revoked: new Map([revocation(dta, identities[0], error.requestedFrom)]) };
-  }
-
-  const revoked = new Map(chunk.revoked?.map((entry) => revocation(dta, entry.identity, entry.requested_from)));
-  const due = identities.filter((identity) => !revoked.has(identity));
-  if (chunk.permits.length !== due.length * dates.length) throw new Error('its permits do not match the request');
-  const given = chunk.permits.map((permit) => permit.share);
-  const shares = Object.fromEntries(due.map((identity) => [identity, given.splice(0, dates.length)]));
-  // Check the proof against the requested identities and days, not against the labels in the reply.
-  const statements = due.flatMap((identity) =>
-    dates.flatMap((day, at) => [identity, String(Date.parse(day) / DAY_MS), shares[identity][at]]),
-  );
-  if (due.length) await dta.checkProof('permits', key, chunk.proof, statements);
-  return { shares, revoked };
-}
-
-/** @param {Dta} dta @param {string} identity @param {string} [requestedFrom] @returns {[string, Revoked]} */
-function revocation(dta, identity, requestedFrom) {
-  if (requestedFrom && !isDay(requestedFrom)) throw new Error('its reply does not have the documented form');
-  return [identity, { identity, revokedAt: dta.pins.name, ...(requestedFrom && { requestedFrom }) }];
 }

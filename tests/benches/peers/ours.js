@@ -112,7 +112,9 @@ export async function share(kind) {
         if (replies++ % 200) return;
         const info = [Buffer.from('dta reply v1'), Buffer.from(pins.authority, 'hex'), sha256(request.base)];
         const opened = JSON.parse(String(mpin('open', seed, Buffer.concat(info), enc, ciphertext)));
-        dta.checkProof('client-share', pins.keys[0], opened.proof, [request.identity, opened.share]);
+        const [key] = pins.keys;
+        const proven = [opened.proof, request.identity, opened.share];
+        mpin('check-client-share', key.suite, key.commitment, dta.proofContext(key), ...proven);
       };
     },
   };

@@ -11,7 +11,7 @@ use crate::common::process::CommandOutput;
 use crate::common::shell_commands::assert_contains;
 
 const DRIVERS: [&str; 2] = [
-    "env COMPILED_WASM=$PWD/compiled PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
+    "env PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
     "node $ROOT/clients/javascript/tests/drive.mjs",
 ];
 
@@ -122,10 +122,15 @@ impl PackageGroupFixture {
         // East signs its replies, but issues with its old key.
         let wrong_key = "sed '0,/keys.k2/s//keys.k1/'";
         self.do_without(&self.dtas[0], wrong_key);
-        for output in self.both_with("sed '/^number = 3/,$!s/keys.k2/keys.k1/'", &self.everything) {
-            let printed = output.failed(1);
-            assert_contains(&printed, "Unverified: D-TA east");
-            assert_contains(&printed, "commitment");
+
+        // Permits are verified only together, so both wrong members must be found before the call fails.
+        let permits = format!("permits {} {}", self.tomorrow, new_identity());
+        for call in [&self.everything, &permits] {
+            for output in self.both_with("sed '/^number = 3/,$!s/keys.k2/keys.k1/'", call) {
+                let printed = output.failed(1);
+                assert_contains(&printed, "Unverified: D-TA east");
+                assert_contains(&printed, "commitment");
+            }
         }
     }
 

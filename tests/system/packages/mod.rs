@@ -341,6 +341,17 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
             assert_contains(&printed, "Unverified: D-TA east");
             assert_contains(&printed, "commitment");
         }
+
+        // One call of the module verifies the permits of both D-TAs, and only west's pin is wrong.
+        let other = <mpin::MasterSecret>::random().unwrap().commitment();
+        let other = hex::encode(other.to_compressed());
+        let edit = format!("(tac | sed '0,/^commitment.*/s//commitment = \"{other}\"/' | tac)");
+        let permits = format!("permits {} {}", self.tomorrow(), new_identity());
+        assert_contains(
+            self.calls_with(&edit, &permits).failed(1),
+            "Unverified: D-TA west: the proof is not valid",
+        );
+
         let call = &format!("client-share {}", new_identity());
         assert_contains(
             self.calls_with(&mixed("node_key"), call).failed(1),

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from concurrent import futures
-from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone
 from functools import partial
 from itertools import chain
@@ -13,12 +12,13 @@ from typing import Literal, TypeVar
 from ._config import Config, MasterKey
 from ._dial import begin
 from ._dta import Dta
-from ._errors import ConfigError, Refused, Unavailable, Unverified
-from ._group import Members, says_revoked
+from ._errors import ConfigError, Unavailable, Unverified
+from ._group import Members
 from ._identity import checked
 from ._issuer import Issued, Issuer, Limits, LoginKey, ServerShare
 from ._login import LoginServer
 from ._mpin import mpin
+from ._permit_chunk import EPOCH, Permit, PermitChunk, Revoked
 from ._store import Store
 
 Encoding = Literal["compressed", "uncompressed", "milagro", "miracl"]
@@ -26,34 +26,6 @@ _T = TypeVar("_T")
 
 # The most permits that one proof covers.
 _CHUNK = 256
-_EPOCH = date(1970, 1, 1)
-
-
-@dataclass(frozen=True)
-class Permit:
-    identity: str
-    day: date
-    share: bytes = field(repr=False)
-
-
-@dataclass(frozen=True)
-class Revoked:
-    """Replaces the permits of an identity that this D-TA has revoked.
-
-    `requested_from` is the future day that the revocation named, or None for an immediate revocation.
-    """
-
-    identity: str
-    dta: str
-    requested_from: date | None = field(default=None, compare=False)
-
-
-@dataclass(frozen=True)
-class _PermitReply:
-    """One D-TA's answer, by identity. The shares are in the order of their days."""
-
-    shares: dict[str, list[str]] = field(repr=False)
-    revoked: dict[str, Revoked]
 
 
 class Client:
@@ -92,15 +64,12 @@ class Client:
         wanted = list(dict.fromkeys(map(checked, identities)))
         step = max(1, min(at_once, _CHUNK) // days)
         for start in range(0, len(wanted), step):
-            batch = wanted[start : start + step]
-            given = self._ask(key, partial(_permits, batch, dates), is_revoked=lambda reply: not reply.shares)
-            for identity in batch:
-                if revoked := [reply.revoked[identity] for reply in given.values() if identity in reply.revoked]:
-                    yield min(revoked, key=lambda one: one.requested_from or date.min)
-                    continue
-                for at, day in enumerate(dates):
-                    of_each = {dta: reply.shares[identity][at] for dta, reply in given.items()}
-                    yield Permit(identity, day, self._combined("g1", encoding, of_each))
+            chunk = PermitChunk(wanted[start : start + step], dates, encoding, self._config.group)
+            fetch = self._with_key(key, chunk.fetch)
+            if self._members:
+                yield from self._members.first_combined(fetch, lambda reply: not reply.shares, chunk)
+            else:
+                yield from chunk.combine(self._each(fetch))
 
     def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> date:
         """Returns the first day without a sign-in. Asks every D-TA even if one fails. After an error, retry.
@@ -162,13 +131,13 @@ class Client:
             raise ConfigError(f"a login server needs master keys of the suite RO, not {pinned[0].suite}")
 
         def permits(identities: list[str], days: range, at_once: int) -> dict[str, Issued]:
-            first_day = _EPOCH + timedelta(days.start)
+            first_day = EPOCH + timedelta(days.start)
             issued = {identity: Issued() for identity in identities}
             for given in self.time_permits(identities, first_day=first_day, days=len(days), key=key, at_once=at_once):
                 if isinstance(given, Permit):
                     issued[given.identity].permits.append(given.share.hex())
                 elif given.requested_from:
-                    issued[given.identity].revoked_from = (given.requested_from - _EPOCH).days
+                    issued[given.identity].revoked_from = (given.requested_from - EPOCH).days
             return issued
 
         group = self._config.group
@@ -200,16 +169,15 @@ class Client:
         return {"threshold": group.threshold, "commitment": group.commitment, "shares": shares}
 
     def _ask(
-        self,
-        which: str | None,
-        call: Callable[[Dta, MasterKey], _T],
-        is_revoked: Callable[[_T], bool] = lambda _: False,
-        wants_spares: bool = False,
+        self, which: str | None, call: Callable[[Dta, MasterKey], _T], wants_spares: bool = False
     ) -> dict[Dta, _T]:
         """The answers of all D-TAs, or of the first t parties of a group."""
+        ask = self._with_key(which, call)
+        return self._members.first(ask, wants_spares) if self._members else self._each(ask)
+
+    def _with_key(self, which: str | None, call: Callable[[Dta, MasterKey], _T]) -> Callable[[Dta], _T]:
         keys = dict(zip(self._dtas, self._config.master_keys(which), strict=True))
-        ask = partial(_believed, lambda dta: call(dta, keys[dta]))
-        return self._members.first(ask, is_revoked, wants_spares) if self._members else self._each(ask)
+        return partial(_believed, lambda dta: call(dta, keys[dta]))
 
     def _each(self, call: Callable[[Dta], _T]) -> dict[Dta, _T]:
         asked = {dta: begin(partial(call, dta)) for dta in self._dtas}
@@ -250,7 +218,8 @@ def _limits(dta: Dta) -> Limits:
 
 def _client_share(identity: str, dta: Dta, key: MasterKey) -> str:
     reply = dta.issue("/v1/client-shares", key, {"identity": identity, "proof": True})
-    dta.check_proof("client-share", key, reply["proof"], [identity, reply["share"]])
+    context = dta.proof_context(key)
+    mpin("check-client-share", key.suite, key.commitment, context, reply["proof"], identity, reply["share"])
     return str(reply["share"])
 
 
@@ -263,30 +232,3 @@ def _server_share(dta: Dta, key: MasterKey) -> str:
     share = str(dta.issue("/v1/server-shares", key, {})["share"])
     mpin("check-server-share", key.commitment, share)
     return share
-
-
-def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey) -> _PermitReply:
-    def revocation(identity: str, day: str | None) -> Revoked:
-        return Revoked(identity, dta.name, date.fromisoformat(day) if day else None)
-
-    body = {"identities": identities, "from": dates[0].isoformat(), "days": len(dates), "proof": True}
-    try:
-        chunk = dta.issue("/v1/time-permits", key, body)
-    except Refused as refusal:
-        if says_revoked(refusal) and len(identities) == 1:
-            return _PermitReply({}, {identities[0]: revocation(identities[0], refusal.requested_from)})
-        raise
-
-    revoked = {
-        one["identity"]: revocation(one["identity"], one.get("requested_from")) for one in chunk.get("revoked", [])
-    }
-    due = [(identity, day) for identity in identities if identity not in revoked for day in dates]
-    shares: dict[str, list[str]] = {}
-    statements = []
-    # Check the proof against the requested identities and days, not against the labels in the reply.
-    for (identity, day), permit in zip(due, chunk["permits"], strict=True):
-        shares.setdefault(identity, []).append(permit["share"])
-        statements += [identity, str((day - _EPOCH).days), permit["share"]]
-    if statements:
-        dta.check_proof("permits", key, chunk["proof"], statements)
-    return _PermitReply(shares, revoked)

@@ -11,14 +11,15 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from datetime import date
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ._config import Group
 from ._dial import begin
 from ._dta import Dta
-from ._errors import Refused
+from ._errors import Refused, Unverified
 
 _T = TypeVar("_T")
+_Whole = TypeVar("_Whole", covariant=True)
 
 # How long a healthy member may lag behind the others, in seconds.
 _GRACE = 0.3
@@ -44,6 +45,14 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_settle, after_in_child=_late.clear)
 
 
+class Combiner(Protocol[_T, _Whole]):
+    """Verifies answers, which costs less for several at once. Both methods raise `Unverified` for a wrong one."""
+
+    def combine(self, answers: dict[Dta, _T], /) -> _Whole: ...
+
+    def check(self, dta: Dta, answer: _T, /) -> None: ...
+
+
 class Members:
     def __init__(self, group: Group, dtas: list[Dta]) -> None:
         self._group, self._dtas = group, dtas
@@ -56,32 +65,45 @@ class Members:
         lagging = {late[call] for call in wait(late, _GRACE).not_done}
         return {dta.name: self._troubles[dta] or _LAGS for dta in self._dtas if dta in lagging or self._troubles[dta]}
 
-    def first(self, call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool], wants_spares: bool) -> dict[Dta, _T]:
-        """The answers of the first t parties. Fewer are returned only if one of them `is_revoked`.
+    def first(self, call: Callable[[Dta], _T], wants_spares: bool) -> dict[Dta, _T]:
+        """The answers of the first t parties.
 
         A caller that cannot check the answers `wants_spares`, and waits a moment for the other members.
         """
         calls: dict[Dta, Future[_T]] = {}
-        impatient = time.monotonic() + _GRACE
         try:
-            while True:
-                good, failed, running = self._outcomes(calls)
-                if revoked := [error for error in failed.values() if says_revoked(error)]:
-                    raise revoked[0]
-                if self._are_enough(good) or any(map(is_revoked, good.values())):
-                    if wants_spares:
-                        wait(running.values(), _GRACE)
-                        good, _, _ = self._outcomes(calls)
-                    return good
-                if not self._are_enough(dta for dta in self._dtas if dta not in failed):
-                    raise _most_telling(failed.values())
-                held = [dta for dta in self._dtas if dta not in calls]
-                fit = [dta for dta in held if not self._is_behind(dta, time.monotonic() >= impatient)]
-                for dta in fit if self._are_enough([*good, *running, *fit]) else held:
-                    calls[dta] = running[dta] = self._begin(call, dta)
-                wait(running.values(), _GRACE, FIRST_COMPLETED)
+            good = self._await_enough(calls, call, lambda _: False)
+            if wants_spares:
+                wait(calls.values(), _GRACE)
+                good, _, _ = self._outcomes(calls)
+            return good
         finally:
             _abandon(calls)
+
+    def first_combined(
+        self, call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool], combiner: Combiner[_T, _Whole]
+    ) -> _Whole:
+        """Combines the first t parties' answers that prove right, or fewer if one of them `is_revoked`."""
+        calls: dict[Dta, Future[_T]] = {}
+        verified: dict[Dta, _T] = {}
+        try:
+            while True:
+                answers = self._await_enough(calls, call, is_revoked)
+                try:
+                    whole = combiner.combine(answers)
+                except Unverified as error:
+                    [wrong] = [dta for dta in answers if dta.name == error.dta]
+                    self._troubles[wrong] = _reason(wrong, error)
+                    calls[wrong] = Future()
+                    calls[wrong].set_exception(error)
+                else:
+                    verified = answers
+                    return whole
+        finally:
+            # A member whose answer was not needed must still be found out if it lies.
+            _, failed, _ = self._outcomes(calls)
+            unused = [dta for dta in calls if dta not in verified and dta not in failed]
+            _abandon({dta: self._begin(lambda dta: combiner.check(dta, calls[dta].result()), dta) for dta in unused})
 
     def revoke(self, call: Callable[[Dta], date], on_lacking: Callable[[str, str], object] | None) -> date:
         calls = {dta: self._begin(call, dta) for dta in self._dtas}
@@ -100,6 +122,26 @@ class Members:
         if day := self._in_force(days):
             return day
         raise _most_telling(failed.values())
+
+    def _await_enough(
+        self, calls: dict[Dta, Future[_T]], call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool]
+    ) -> dict[Dta, _T]:
+        """Adds to `calls` as needed. Returns the answers once t parties have given one, or one `is_revoked`."""
+        impatient = time.monotonic() + _GRACE
+        while True:
+            good, failed, running = self._outcomes(calls)
+            if revoked := [error for error in failed.values() if says_revoked(error)]:
+                raise revoked[0]
+            if self._are_enough(good) or any(map(is_revoked, good.values())):
+                return good
+            if not self._are_enough(dta for dta in self._dtas if dta not in failed):
+                raise _most_telling(failed.values())
+
+            held = [dta for dta in self._dtas if dta not in calls]
+            fit = [dta for dta in held if not self._is_behind(dta, time.monotonic() >= impatient)]
+            for dta in fit if self._are_enough([*good, *running, *fit]) else held:
+                calls[dta] = running[dta] = self._begin(call, dta)
+            wait(running.values(), _GRACE, FIRST_COMPLETED)
 
     def _in_force(self, days: dict[Dta, date]) -> date | None:
         """A party refuses once all its machines do, and k - t + 1 parties that refuse leave fewer than t."""

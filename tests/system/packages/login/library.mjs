@@ -20,9 +20,9 @@ assert.throws(() => new Client('keyless.toml'), /'key_file' is missing/);
 assert.throws(() => new Client('keyless.toml', { signingKey: 'no key' }), /ConfigError: signingKey: expected a private/);
 const client = new Client('keyless.toml', { signingKey: readFileSync('customer.key', 'utf8') });
 
-// The event loop neither checks nor adds permits.
+// The event loop neither checks nor adds permits. One request does both, for all D-TAs.
 for await (const permit of client.timePermits([newIdentity('ann').identity])) assert.equal(permit.share.length, 48);
-assert.deepEqual(inThread, ['check-permits', 'check-permits', 'add-g1']);
+assert.deepEqual(inThread, ['combine-permits']);
 
 const values = new Map();
 const store = {
