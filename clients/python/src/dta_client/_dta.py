@@ -13,6 +13,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._config import Config, MasterKey, Pins
+from ._connection import KeptConnection
 from ._errors import ConfigError, DtaError, Refused, Unavailable
 from ._http import Reply, Request, send, signed_get, signed_post, verify
 from ._keys import keyid
@@ -24,6 +25,7 @@ class Dta:
     def __init__(self, config: Config, pins: Pins) -> None:
         self.name = pins.name
         self._config, self._pins = config, pins
+        self._connection = KeptConnection()
         self._log = SeenLog(config.seen_dir, pins)
         self._certificate = Seen(config.seen_dir, pins, "response-key", certificate_mark)
         self._response_key: Ed25519PublicKey | None = None
@@ -54,9 +56,6 @@ class Dta:
         """What this D-TA's proofs are bound to, in hex."""
         return f"dta share proof v1\n{self._pins.authority}\n{key.version}\n{key.suite}\n".encode().hex()
 
-    def check_proof(self, what: str, key: MasterKey, proof: str, statements: list[str]) -> None:
-        mpin(f"check-{what}", key.suite, key.commitment, self.proof_context(key), proof, *statements)
-
     def post(self, path: str, body: dict[str, Any]) -> tuple[Request, Any]:
         return self._call(lambda: signed_post(self._pins, self._config.key, path, json.dumps(body).encode()))
 
@@ -67,7 +66,7 @@ class Dta:
         deadline, attempt = time.monotonic() + self._config.deadline, 0
         while True:
             try:
-                return self._call_once(sign, min(deadline, time.monotonic() + self._config.timeout))
+                return self._attempt(sign, min(deadline, time.monotonic() + self._config.timeout))
             except DtaError as error:
                 wait = _wait_after(error, attempt)
                 attempt += 1
@@ -75,14 +74,23 @@ class Dta:
                     raise
                 time.sleep(wait)
 
-    def _call_once(self, sign: Callable[[], Request], end: float) -> tuple[Request, Any]:
+    def _attempt(self, sign: Callable[[], Request], end: float) -> tuple[Request, Any]:
         """One attempt. All its requests together have time until `end`."""
+        try:
+            return self._call_once(sign, end)
+        except Unavailable as error:
+            if not error._is_stale:
+                raise
+        # The server closed the kept connection just as it was used. It may have seen the nonce, so sign again.
+        return self._call_once(sign, end)
+
+    def _call_once(self, sign: Callable[[], Request], end: float) -> tuple[Request, Any]:
         key = self._response_key or self._fetch_response_key(end)
         before = self._log.newest()
         request = sign()
         if request.note:
             request.note.write(self._config.seen_dir)
-        reply = send(self._pins, request, end)
+        reply = send(self._pins, self._connection, request, end)
         # A D-TA never signs a failure.
         if "signature" not in reply.fields or reply.status >= 500:
             raise self._unverified(reply)
@@ -110,12 +118,12 @@ class Dta:
     def _ask_for_response_key(self, end: float) -> tuple[Request, Reply]:
         """Signs the request: a D-TA that does not issue answers probes with 503, but still lets customers revoke."""
         signed = signed_get(self._pins, self._config.key, "/v1/authority")
-        reply = send(self._pins, signed, end)
+        reply = send(self._pins, self._connection, signed, end)
 
         # A refusal must not end the call: a copy of any of the customer's keys can use up this request's allowance.
         if 400 <= reply.status < 500 and isinstance(self._unverified(reply), Refused):
             unsigned = Request("GET", signed.path, {"dta-authority": self._pins.authority})
-            second = send(self._pins, unsigned, end)
+            second = send(self._pins, self._connection, unsigned, end)
             if second.status == 200:
                 return unsigned, second
         return signed, reply

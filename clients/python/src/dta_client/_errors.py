@@ -43,6 +43,8 @@ class Unavailable(DtaError):
 
     # Set if another attempt would fail in the same way.
     _is_final = False
+    # Set if a connection that was kept from an earlier request turned out to be closed.
+    _is_stale = False
 
 
 class Unverified(DtaError):

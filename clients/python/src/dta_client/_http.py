@@ -2,14 +2,17 @@
 
 import re
 import secrets
+import ssl
 import time
 from base64 import b64decode, b64encode
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from http.client import HTTPException
 
 from . import _keys
 from ._config import Pins
+from ._connection import KeptConnection
 from ._dial import dial, exchange
 from ._errors import Unavailable
 from ._notes import Note
@@ -92,21 +95,38 @@ def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
     return b64decode(reply.fields["dta-checkpoint"].strip(":")).decode()
 
 
-def send(pins: Pins, request: Request, end: float) -> Reply:
+def send(pins: Pins, connection: KeptConnection, request: Request, end: float) -> Reply:
     """Gives up at `end`, a time of `time.monotonic()`."""
-    line, fields = f"{request.method} {request.path}", {"host": str(pins.endpoint), **request.fields}
+    kept = connection.take()
     try:
-        with dial(pins.endpoint, pins.roots, end) as stream, exchange(stream, line, fields, request.body, end) as reply:
-            body = reply.read(_LONGEST_REPLY + 1)
-            if len(body) > _LONGEST_REPLY:
-                raise _TooLong(f"the reply is longer than {_LONGEST_REPLY} bytes")
-            if reply.length:
-                raise HTTPException("the reply was cut short")
-            return Reply(reply.status, {name.lower(): value for name, value in reply.getheaders()}, body)
+        with ExitStack() as closing:
+            stream = closing.enter_context(kept or dial(pins.endpoint, pins.roots, end))
+            reply, stays_open = _round_trip(pins, stream, request, end)
+
+            # After a failure, a new connection may reach another machine.
+            if stays_open and reply.status < 500:
+                closing.pop_all()
+                connection.keep(stream)
+            return reply
     except (OSError, HTTPException) as error:
         failure = Unavailable(pins.name, f"no answer from {pins.endpoint}: {error}")
         failure._is_final = isinstance(error, Distrusted | _TooLong)
+        failure._is_stale = kept is not None and isinstance(error, ConnectionError | ssl.SSLError)
         raise failure from error
+
+
+def _round_trip(pins: Pins, stream: ssl.SSLSocket, request: Request, end: float) -> tuple[Reply, bool]:
+    """Returns the reply, and whether the connection can carry another request."""
+    fields = {"host": str(pins.endpoint), **request.fields}
+    with exchange(stream, f"{request.method} {request.path}", fields, request.body, end) as reply:
+        body = reply.read(_LONGEST_REPLY + 1)
+        if len(body) > _LONGEST_REPLY:
+            raise _TooLong(f"the reply is longer than {_LONGEST_REPLY} bytes")
+        if reply.length:
+            raise HTTPException("the reply was cut short")
+
+        fields = {name.lower(): value for name, value in reply.getheaders()}
+        return Reply(reply.status, fields, body), not reply.will_close
 
 
 class _TooLong(HTTPException):
