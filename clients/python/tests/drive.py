@@ -1,20 +1,9 @@
 """Runs a call for tests/system/packages, and prints the result in the same format as the JavaScript driver."""
 
-import os
 import sys
 from datetime import date
-from pathlib import Path
-
-import wasmtime
 
 from dta_client import Client, ConfigError, DtaError, Permit
-
-# Compiling mpin.wasm takes a second. A test that starts this program many times names a folder to keep the result in.
-if folder := os.environ.get("COMPILED_WASM"):
-    settings, cached = Path(f"{folder}.toml"), wasmtime.Config()
-    settings.write_text(f'[cache]\ndirectory = "{folder}"\n')
-    cached.cache = str(settings)
-    vars(wasmtime)["Config"] = lambda: cached
 
 config, call, *words = sys.argv[1:]
 try:

@@ -8,6 +8,8 @@ from typing import Any
 
 import wasmtime
 
+from ._code_cache import load_or_compile
+
 _lock = threading.Lock()
 # A late call to a member of a group may be in here during a fork. The child would wait for its thread for ever.
 if hasattr(os, "register_at_fork"):
@@ -20,7 +22,7 @@ def _instance() -> tuple[wasmtime.Store, Any]:
     # Compiler threads would not survive the fork of a pre-forking web server.
     config.parallel_compilation = False
     store = wasmtime.Store(wasmtime.Engine(config))
-    module = wasmtime.Module(store.engine, files("dta_client").joinpath("mpin.wasm").read_bytes())
+    module = load_or_compile(store.engine, files("dta_client").joinpath("mpin.wasm").read_bytes())
     return store, wasmtime.Instance(store, module, []).exports(store)
 
 

@@ -3,8 +3,6 @@
 import socket
 import ssl
 
-from cryptography import x509
-
 from ._keys import pem_blocks
 
 
@@ -61,5 +59,8 @@ def _is_ca(der: bytes) -> bool:
 
 
 def _is_self_issued(der: bytes) -> bool:
+    # Few files get this far, and the import would slow every start.
+    from cryptography import x509
+
     certificate = x509.load_der_x509_certificate(der)
     return certificate.issuer == certificate.subject
