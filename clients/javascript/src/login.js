@@ -13,6 +13,7 @@ import { checked, newIdentity } from './identity.js';
 import { hasSigned } from './keys.js';
 import { mpinInThread } from './mpin.js';
 import { Permits, today } from './permits.js';
+import { deviceCandidates, getMany, scanDevices } from './store.js';
 import { RollbackGuard } from './store-check.js';
 import { BadRequest } from './wasm.js';
 
@@ -192,7 +193,7 @@ export class LoginServer {
     checkUser(user);
 
     const found = new Map();
-    for await (const identity of this.#candidates(user)) {
+    for await (const identity of deviceCandidates(this.#store, user)) {
       const device = await this.#find(identity);
       if (device?.user === user) found.set(identity, device.enrolled_at ?? 0);
     }
@@ -218,13 +219,15 @@ export class LoginServer {
    * @returns {Promise<{renewed: number, revoked: string[], skipped: number}>} How many devices have their permits, which
    *   ones a D-TA has revoked, and how many this server does not serve.
    */
-  async renewPermits(identities = this.#identities()) {
+  async renewPermits(identities = scanDevices(this.#store)) {
+    /** @type {Set<string>} */
+    const wanted = new Set();
+    for await (const identity of identities) wanted.add(checked(identity));
+
     /** @type {Map<string, LoginKey | undefined>} */
     const keys = new Map();
-    for await (const given of identities) {
-      const identity = checked(given);
-      const device = await this.#find(identity);
-      keys.set(identity, device && (await this.#keyOf(device)));
+    for await (const [identity, record] of getMany(this.#store, 'device:', [...wanted])) {
+      keys.set(identity, record ? await this.#keyOf({ ...JSON.parse(record), identity }) : undefined);
     }
 
     /** @type {string[]} */
@@ -260,33 +263,9 @@ export class LoginServer {
 
   /** @param {Enrolled} device @param {number} day */
   async #permit(device, day) {
-    const key = await this.#servedKey(device);
-
-    // The permits that 0.6.0 stored name no key, so they serve only its own devices, and only in an outage.
-    const spare = device.key ? undefined : await this.#get(`permit:${device.identity}:${day}`);
-    const permit = await this.#permits.ofDay(key, device.identity, day, spare);
+    const permit = await this.#permits.ofDay(await this.#servedKey(device), device.identity, day);
     if (!permit) throw refusal(device, 'revoked', 'this device is revoked; enrol it again');
     return permit;
-  }
-
-  /** @returns {AsyncIterable<string>} */
-  async *#identities() {
-    if (!this.#store.scan) {
-      throw new TypeError('the store has no method scan; add it, or pass renewPermits the identities of your devices');
-    }
-    for await (const key of await this.#store.scan('device:')) yield String(key).replace('device:', '');
-  }
-
-  /** Yields at least the identities of this user. @param {string} user @returns {AsyncIterable<string>} */
-  async *#candidates(user) {
-    if (!this.#store.scanValues) return yield* this.#identities();
-
-    // The Python package escapes the letters outside ASCII, and this one does not.
-    const plain = JSON.stringify(user);
-    const escaped = plain.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
-    for (const text of new Set([plain, escaped])) {
-      for (const key of await this.#store.scanValues('device:', text)) yield String(key).replace('device:', '');
-    }
   }
 
   /** @param {{identity: string, user?: string}} wanted */

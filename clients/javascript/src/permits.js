@@ -7,6 +7,7 @@
 // If the refusal names the day that the revocation asked for, the device keeps its permits until that day.
 import { DtaError, Refused, reason } from './errors.js';
 import { endsWithin } from './issuer.js';
+import { getMany, setMany } from './store.js';
 
 /** @import { Issuer, Limits, LoginKey, Store } from './login.js' */
 /**
@@ -41,17 +42,17 @@ export class Permits {
   }
 
   /**
-   * Returns the permit, or nothing for a revoked device. In an outage, `spare` stands in for a cached permit.
-   * @param {LoginKey} key @param {string} identity @param {number} day @param {string} [spare]
+   * Returns the permit, or nothing for a revoked device.
+   * @param {LoginKey} key @param {string} identity @param {number} day
    * @returns {Promise<string | undefined>}
    */
-  async ofDay(key, identity, day, spare) {
-    const kept = await this.#read(key, identity);
+  async ofDay(key, identity, day) {
+    const kept = (await this.#read(key, [identity])).get(identity);
     const held = since(kept, day);
     if (kept?.day === day && held.length) return held[0];
 
     const isRevoked = kept?.permits.length === 0;
-    const fallback = isRevoked ? undefined : (held[0] ?? spare);
+    const [fallback] = held;
     // One call at a time is enough to find out when a D-TA that hangs is back.
     if (fallback && this.#late) return fallback;
 
@@ -100,8 +101,7 @@ export class Permits {
       const { days } = await this.#currentLimits();
       /** @type {Record<string, string[]>} */
       const held = {};
-      for (const identity of identities.slice(start, start + BATCH)) {
-        const kept = await this.#read(key, identity);
+      for (const [identity, kept] of await this.#read(key, identities.slice(start, start + BATCH))) {
         // A job that runs again resumes where it stopped.
         if (kept?.day !== day || kept.permits.length < days) held[identity] = since(kept, day);
       }
@@ -113,30 +113,17 @@ export class Permits {
   }
 
   /**
-   * Fills the permit window, or as much of it as a revocation leaves. Stores and returns each device's permits.
-   * @param {LoginKey} key @param {Record<string, string[]>} held @param {number} day @param {Limits} [limits]
+   * Fills the permit window. Stores and returns each device's permits.
+   * @param {LoginKey} key @param {Record<string, string[]>} held @param {number} day
    */
-  async #fill(key, held, day, limits) {
-    const { days, atOnce } = limits ?? (await this.#currentLimits());
+  async #fill(key, held, day) {
+    const renewed = await fetchWindow(key, held, day, await this.#currentLimits());
 
-    /** @type {Record<string, string[]>} */
-    const renewed = {};
-    for (let daysHeld = 0; daysHeld < days; daysHeld += 1) {
-      const identities = Object.keys(held).filter((identity) => Math.min(held[identity].length, days - 1) === daysHeld);
-      const given = await key.permits(identities, day + daysHeld, { days: days - daysHeld, atOnce });
-
-      for (const [identity, issued] of Object.entries(given)) {
-        const daysLeft = issued.revokedFrom < day + days ? Math.max(0, issued.revokedFrom - day) : 0;
-        if (daysLeft > daysHeld) {
-          Object.assign(renewed, await this.#fill(key, { [identity]: held[identity] }, day, { days: daysLeft, atOnce }));
-          continue;
-        }
-
-        const permits = [...held[identity].slice(0, issued.permits.length ? daysHeld : daysLeft), ...issued.permits];
-        await this.#store.set(`permits:${identity}`, JSON.stringify({ key: key.name, day, permits }));
-        renewed[identity] = permits;
-      }
+    const records = new Map();
+    for (const [identity, permits] of Object.entries(renewed)) {
+      records.set(`permits:${identity}`, JSON.stringify({ key: key.name, day, permits }));
     }
+    await setMany(this.#store, records);
     return renewed;
   }
 
@@ -146,11 +133,38 @@ export class Permits {
     return this.#limits;
   }
 
-  /** @param {LoginKey} key @param {string} identity @returns {Promise<Kept | undefined>} */
-  async #read(key, identity) {
-    const kept = JSON.parse((await this.#store.get(`permits:${identity}`)) || '{}');
-    return kept.key === key.name ? kept : undefined;
+  /** @param {LoginKey} key @param {string[]} identities @returns {Promise<Map<string, Kept | undefined>>} */
+  async #read(key, identities) {
+    const found = new Map();
+    for await (const [identity, text] of getMany(this.#store, 'permits:', identities)) {
+      const kept = JSON.parse(text ?? '{}');
+      found.set(identity, kept.key === key.name ? kept : undefined);
+    }
+    return found;
   }
+}
+
+/**
+ * Returns each device's permits for the window, or for as much of it as its revocation leaves.
+ * @param {LoginKey} key @param {Record<string, string[]>} held @param {number} day @param {Limits} limits
+ */
+async function fetchWindow(key, held, day, { days, atOnce }) {
+  /** @type {Record<string, string[]>} */
+  const renewed = {};
+  for (let daysHeld = 0; daysHeld < days; daysHeld += 1) {
+    const identities = Object.keys(held).filter((identity) => Math.min(held[identity].length, days - 1) === daysHeld);
+    const given = await key.permits(identities, day + daysHeld, { days: days - daysHeld, atOnce });
+
+    for (const [identity, issued] of Object.entries(given)) {
+      const daysLeft = issued.revokedFrom < day + days ? Math.max(0, issued.revokedFrom - day) : 0;
+      if (daysLeft > daysHeld) {
+        Object.assign(renewed, await fetchWindow(key, { [identity]: held[identity] }, day, { days: daysLeft, atOnce }));
+      } else {
+        renewed[identity] = [...held[identity].slice(0, issued.permits.length ? daysHeld : daysLeft), ...issued.permits];
+      }
+    }
+  }
+  return renewed;
 }
 
 /** @param {Kept | undefined} kept @param {number} day */

@@ -7,7 +7,7 @@ import { isIPv4 } from 'node:net';
 import { reason } from './errors.js';
 import { StoreError } from './store-check.js';
 
-/** @typedef {(sql: string, ...values: unknown[]) => Promise<string[]>} Run Runs a statement, and returns its first column. */
+/** @typedef {(sql: string, ...values: unknown[]) => Promise<string[]>} Run Runs a statement, and returns the values of its rows. */
 
 /** How long a call waits for a connection, a lock or a statement, in milliseconds. */
 const TIMEOUT = 10_000;
@@ -22,6 +22,12 @@ const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED;
   SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`;
 const NOW = 'floor(extract(epoch FROM now()))::bigint';
 const IS_LIVE = `(dta_expires IS NULL OR dta_expires > ${NOW})`;
+const LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('dta-client'))";
+
+// A device's user as its record spells it, up to the first quotation mark. Unlike a cast to JSON, this fails for no value.
+// The database maintains the index on it, so the index also has the devices that an earlier release adds.
+const USER = `split_part(split_part(value, '"user":', 2), '"', 2)`;
+const IS_DEVICE = "substr(key, 1, 7) = 'device:'";
 
 /** A store for any number of machines. It connects at its first use, and again after a lost connection. */
 export class PostgresStore {
@@ -29,6 +35,8 @@ export class PostgresStore {
   #name;
   #table;
   #hasTable = false;
+  /** @type {Promise<void> | undefined} */
+  #userIndex;
   #isTlsImplied;
 
   /**
@@ -112,6 +120,37 @@ export class PostgresStore {
     return this.#open((run) => run(query, prefix, text));
   }
 
+  /** For `LoginServer`. @param {string[]} keys @returns {Promise<Map<string, string>>} */
+  async getMany(keys) {
+    const query = `SELECT key, value FROM ${this.#table} WHERE key = ANY ($1::text[]) AND ${IS_LIVE}`;
+    const cells = await this.#open((run) => run(query, keys));
+
+    const values = new Map();
+    for (let at = 0; at < cells.length; at += 2) values.set(cells[at], cells[at + 1]);
+    return values;
+  }
+
+  /** For `LoginServer`: sets keys that do not expire, in one commit. @param {Map<string, string>} values @returns {Promise<void>} */
+  async setMany(values) {
+    if (!values.size) return;
+
+    // Two batches that locked their rows in different orders could deadlock.
+    const keys = [...values.keys()].sort();
+    const upsert = `INSERT INTO ${this.#table} (key, value) SELECT * FROM unnest($1::text[], $2::text[])
+      ON CONFLICT (key) DO UPDATE SET value = excluded.value, dta_expires = NULL`;
+    await this.#open((run) => run(upsert, keys, keys.map((key) => values.get(key))));
+  }
+
+  /**
+   * For `LoginServer`: at least the keys of the devices whose user is this JSON string.
+   * @param {string} spelling @returns {Promise<string[]>}
+   */
+  async deviceCandidates(spelling) {
+    await (this.#userIndex ??= this.#makeUserIndex());
+    const query = `SELECT key FROM ${this.#table} WHERE ${IS_DEVICE} AND ${USER} = $1 AND ${IS_LIVE}`;
+    return this.#open((run) => run(query, spelling.split('"')[1]));
+  }
+
   /**
    * Closes the connections for good.
    * @returns {Promise<void>}
@@ -135,7 +174,7 @@ export class PostgresStore {
    */
   async #makeTable(run) {
     // Workers that start together get past this line one after the other.
-    await run("SELECT pg_advisory_xact_lock(hashtext('dta-client'))");
+    await run(LOCK_SCHEMA);
 
     const columns = await run('SELECT attname FROM pg_attribute WHERE attrelid = to_regclass($1)', this.#table);
     if (columns.length === 0) {
@@ -147,6 +186,20 @@ export class PostgresStore {
     if (!columns.includes('dta_expires')) {
       await run(`ALTER TABLE ${this.#table} ADD COLUMN dta_expires bigint`);
       await run(`CREATE INDEX ${this.#name}_dta_expires ON ${this.#table} (dta_expires)`);
+    }
+  }
+
+  /** A search is right without the index, so a role that may not create it gets only a warning. */
+  async #makeUserIndex() {
+    const index = `${this.#name}_dta_user`;
+    try {
+      await this.#open(async (run) => {
+        await run(LOCK_SCHEMA);
+        const [found] = await run('SELECT to_regclass($1)', index);
+        if (!found) await run(`CREATE INDEX ${index} ON ${this.#table} USING hash (${USER}) WHERE ${IS_DEVICE}`);
+      });
+    } catch (error) {
+      process.emitWarning(`listing a user's devices may read the whole table, for lack of the index ${index}: ${reason(error)}`);
     }
   }
 

@@ -22,6 +22,15 @@ export class PostgresStore {
     scan(prefix: string): Promise<string[]>;
     /** @param {string} prefix @param {string} text @returns {Promise<string[]>} Only those whose value contains `text`. */
     scanValues(prefix: string, text: string): Promise<string[]>;
+    /** For `LoginServer`. @param {string[]} keys @returns {Promise<Map<string, string>>} */
+    getMany(keys: string[]): Promise<Map<string, string>>;
+    /** For `LoginServer`: sets keys that do not expire, in one commit. @param {Map<string, string>} values @returns {Promise<void>} */
+    setMany(values: Map<string, string>): Promise<void>;
+    /**
+     * For `LoginServer`: at least the keys of the devices whose user is this JSON string.
+     * @param {string} spelling @returns {Promise<string[]>}
+     */
+    deviceCandidates(spelling: string): Promise<string[]>;
     /**
      * Closes the connections for good.
      * @returns {Promise<void>}
@@ -30,6 +39,6 @@ export class PostgresStore {
     #private;
 }
 /**
- * Runs a statement, and returns its first column.
+ * Runs a statement, and returns the values of its rows.
  */
 export type Run = (sql: string, ...values: unknown[]) => Promise<string[]>;

@@ -157,7 +157,7 @@ class LoginServer:
         # This package escapes the letters outside ASCII, and the JavaScript package does not.
         spellings = {json.dumps(user), json.dumps(user, ensure_ascii=False)}
         found = []
-        for key in self._store.candidates("device:", spellings):
+        for key in self._store.device_candidates(spellings):
             record = json.loads(self._store.get(key) or "{}")
             if record.get("user") == user:
                 found.append((record.get("enrolled_at", 0), key.removeprefix("device:")))
@@ -183,8 +183,9 @@ class LoginServer:
 
         due: dict[str, list[str]] = {name: [] for name in self._keys}
         skipped = 0
-        for identity in dict.fromkeys(map(checked, identities)):
-            record = self._store.get(f"device:{identity}")
+        wanted = list(dict.fromkeys(map(checked, identities)))
+        records = self._store.get_many([f"device:{identity}" for identity in wanted])
+        for identity, record in zip(wanted, records, strict=True):
             if record and (key := self._key_of(identity, json.loads(record))):
                 due[key.name].append(identity)
             else:
@@ -209,11 +210,7 @@ class LoginServer:
         return not key or key.name != self._key.name
 
     def _permit(self, identity: str, device: Any, day: int) -> str:
-        key = self._served_key(identity, device)
-
-        # The permits that 0.6.0 stored name no key, so they serve only its own devices, and only in an outage.
-        spare = None if "key" in device else self._store.get(f"permit:{identity}:{day}")
-        permit = self._permits.of_day(key, identity, day, spare)
+        permit = self._permits.of_day(self._served_key(identity, device), identity, day)
         if not permit:
             raise LoginRefused("revoked", "this device is revoked; enrol it again")
         return permit

@@ -53,16 +53,16 @@ class Permits:
         # Renewals that their sign-ins have stopped waiting for, each with its day.
         self._late: dict[BackgroundCall[dict[str, _Kept]], int] = {}
 
-    def of_day(self, key: LoginKey, identity: str, day: int, spare: str | None) -> str | None:
-        """Returns the permit, or None for a revoked device. In an outage, `spare` stands in for a cached permit."""
+    def of_day(self, key: LoginKey, identity: str, day: int) -> str | None:
+        """Returns the permit, or None for a revoked device."""
         self._keep_late_answers(day)
-        kept = self._read(key, identity)
+        kept = self._read(key, [identity])[identity]
         held = kept.since(day) if kept else []
         if kept and kept.day == day and held:
             return held[0]
 
         is_revoked = kept is not None and not kept.permits
-        fallback = None if is_revoked else next(iter(held), spare)
+        fallback = next(iter(held), None)
         # One call at a time is enough to find out when a D-TA that hangs is back.
         if fallback and self._late:
             return fallback
@@ -103,8 +103,7 @@ class Permits:
             day = today()
             window = self._limits(time.time() // 60).days
             held = {}
-            for identity in identities[start : start + _BATCH]:
-                kept = self._read(key, identity)
+            for identity, kept in self._read(key, identities[start : start + _BATCH]).items():
                 # A job that runs again resumes where it stopped.
                 if not kept or kept.day != day or len(kept.permits) < window:
                     held[identity] = kept.since(day) if kept else []
@@ -127,13 +126,17 @@ class Permits:
             if self._late.pop(call, None) == day and call.outcome.done() and not call.outcome.exception():
                 self._keep(call.outcome.result())
 
-    def _read(self, key: LoginKey, identity: str) -> _Kept | None:
-        record = json.loads(self._store.get(f"permits:{identity}") or "{}")
-        return _Kept(key.name, record["day"], record["permits"]) if record.get("key") == key.name else None
+    def _read(self, key: LoginKey, identities: list[str]) -> dict[str, _Kept | None]:
+        texts = self._store.get_many([f"permits:{identity}" for identity in identities])
+        kept: dict[str, _Kept | None] = {}
+        for identity, text in zip(identities, texts, strict=True):
+            record = json.loads(text or "{}")
+            is_of_key = record.get("key") == key.name
+            kept[identity] = _Kept(key.name, record["day"], record["permits"]) if is_of_key else None
+        return kept
 
     def _keep(self, renewed: dict[str, _Kept]) -> None:
-        for identity, kept in renewed.items():
-            self._store.set(f"permits:{identity}", json.dumps(asdict(kept)), None)
+        self._store.set_many({f"permits:{identity}": json.dumps(asdict(kept)) for identity, kept in renewed.items()})
 
 
 def _fill(key: LoginKey, held: dict[str, list[str]], window: range, at_once: int) -> dict[str, list[str]]:

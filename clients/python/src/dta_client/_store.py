@@ -1,8 +1,12 @@
 """What a login server expects of a store."""
 
 import inspect
-from collections.abc import Iterable
-from typing import Any, Protocol
+from collections.abc import Iterable, Iterator
+from typing import Any, Protocol, cast
+
+from ._postgres_store import PostgresStore
+from ._sql_store import SqlStore
+from ._sqlite_store import SqliteStore
 
 
 class Store(Protocol):
@@ -36,11 +40,27 @@ class StrictStore:
                 raise _async_error(method)
         self._store = store
 
+        # Only the package's own stores take batches. A site's store may mean something else by a method of that name,
+        # and a subclass may change keys or values in `get` and `set`.
+        is_builtin = type(store) in (SqliteStore, PostgresStore)
+        self._builtin = cast(SqlStore, store) if is_builtin else None
+
     def get(self, key: str) -> str | None:
         return _text(self._call("get", key)) or None
 
     def set(self, key: str, value: str, seconds: int | None) -> None:
         self._call("set", key, value, seconds)
+
+    def get_many(self, keys: list[str]) -> Iterator[str | None]:
+        return self._builtin.get_many(keys) if self._builtin else map(self.get, keys)
+
+    def set_many(self, values: dict[str, str]) -> None:
+        """Sets keys that do not expire."""
+        if self._builtin:
+            self._builtin.set_many(values)
+            return
+        for key, value in values.items():
+            self.set(key, value, None)
 
     def take(self, key: str) -> str | None:
         return _text(self._call("take", key)) or None
@@ -58,11 +78,15 @@ class StrictStore:
             )
         return [_text(key) for key in self._call("scan", prefix)]
 
-    def candidates(self, prefix: str, texts: Iterable[str]) -> list[str]:
-        """Returns at least those keys with the prefix whose value contains one of the texts."""
-        if not hasattr(self._store, "scan_values"):
-            return sorted(set(self.scan(prefix)))
-        return sorted({_text(key) for text in texts for key in self._call("scan_values", prefix, text)})
+    def device_candidates(self, spellings: Iterable[str]) -> list[str]:
+        """Returns at least the keys of those devices whose user is one of these JSON strings."""
+        if self._builtin:
+            keys = [key for spelling in spellings for key in self._builtin.device_candidates(spelling)]
+        elif hasattr(self._store, "scan_values"):
+            keys = [_text(key) for spelling in spellings for key in self._call("scan_values", "device:", spelling)]
+        else:
+            keys = self.scan("device:")
+        return sorted(set(keys))
 
     def _call(self, method: str, *arguments: object) -> Any:
         result = getattr(self._store, method)(*arguments)

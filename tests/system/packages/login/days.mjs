@@ -68,12 +68,11 @@ const logIn = (server, device) => device.logIn('4711', sendTo(server));
 const kept = ({ identity }) => JSON.parse(values.get(`permits:${identity}`));
 const refusal = (reason, { identity }) => ({ reason, identity, user: 'ann' });
 
-/** Enrols a device, and leaves in the store what 0.6.0 would have after the device's first login. */
+/** Enrols a device, and leaves its record as 0.6.0 would have. */
 async function enrolAsOldRelease(server) {
   const device = await enrol(server);
   const { identity } = device;
   values.set(`device:${identity}`, JSON.stringify({ ...JSON.parse(values.get(`device:${identity}`)), key: undefined }));
-  values.set(`permit:${identity}:${kept(device).day}`, kept(device).permits[0]);
   values.delete(`permits:${identity}`);
   return device;
 }
@@ -123,7 +122,7 @@ async function aWorkerStartsWhileADtaIsLocked() {
     await assert.rejects(site.late.verify(await device.answer('4711')), unavailable);
     await assert.rejects(server.renewPermits(), { type: 'sealed' });
     assert.equal((await (await start({ fetchShare: false })).devices('ann')).length, 8);
-    assert.ok((await server.permit(old)).permit, 'the permit that 0.6.0 stored bridges the outage');
+    await assert.rejects(server.permit(old), { type: 'sealed' });
   }
   assert.deepEqual(store.scan('tries:'), []);
 

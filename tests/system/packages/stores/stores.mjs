@@ -81,6 +81,32 @@ test('a search takes its text literally', async () => {
   assert.deepEqual(await store.scanValues('a:', '100%_\\ë'), ['a:1']);
 });
 
+test('a batch is one commit, and replaces values and their expiry', async () => {
+  const store = open('batched');
+  await store.set('a', 'old', 1000);
+  const values = new Map(Object.entries({ b: '{"Zoë", \\}', a: 'NULL' }));
+  await store.setMany(values);
+
+  assert.deepEqual(await sql('SELECT count(DISTINCT xmin::text)::int, count(dta_expires)::int FROM batched'), [1, 0]);
+  assert.deepEqual(await store.getMany(['a', 'unknown', 'b']), values);
+});
+
+test("a user's devices are found by an index, also those that an earlier release adds", async (context) => {
+  const store = open('indexed');
+  assert.deepEqual(await store.deviceCandidates('"7"'), []);
+  await sql(`INSERT INTO indexed SELECT 'device:' || n, '{"user": "' || n || '"}' FROM generate_series(1, 2000) n`);
+  await sql('ANALYZE indexed');
+
+  const { mock } = context.mock.method(pg.Client.prototype, 'query');
+  assert.deepEqual(await store.deviceCandidates('"7"'), ['device:7']);
+  const [{ text, values }] = mock.calls[1].arguments;
+  assert.match(String(await sql(`EXPLAIN ${text}`, ...values)), /indexed_dta_user.*Index Cond/);
+
+  // Either package uses the index that the other has created.
+  const indexes = await sql("SELECT DISTINCT split_part(indexdef, 'USING', 2) FROM pg_indexes WHERE indexname LIKE '%dta_user'");
+  assert.equal(indexes.length, 1);
+});
+
 test('a server that holds a call back is given up after one wait', async (context) => {
   const store = new PostgresStore(pg, `${url}${url.includes('?') ? '&' : '?'}application_name=stalled`, { table: 'held' });
   await store.increment('count');

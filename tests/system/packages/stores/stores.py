@@ -1,6 +1,7 @@
 """The Python package's stores, and its check of other stores. schema.sql has prepared the database in DATABASE_URL."""
 
 import itertools
+import json
 import os
 import signal
 import socket
@@ -10,9 +11,9 @@ import sys
 import threading
 import traceback
 import unittest
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,6 +30,8 @@ postgres = psycopg.connect(URL, autocommit=True)
 
 
 class Sqlite(unittest.TestCase):
+    EXPLAIN = "EXPLAIN QUERY PLAN"
+
     def setUp(self) -> None:
         self.table = next(TABLES)
         self.store = self.open(table=self.table)
@@ -61,6 +64,44 @@ class Sqlite(unittest.TestCase):
         for key, value in (("a:1", '{"user": "100%_\\ë"}'), ("a:2", '{"user": "100 a\\ë"}'), ("b:1", "100%_\\ë")):
             self.store.set(key, value, None)
         self.assertEqual(self.store.scan_values("a:", "100%_\\ë"), ["a:1"])
+
+    def test_a_batch_replaces_values_and_their_expiry(self) -> None:
+        self.store.set("0", "old", 1000)
+        values = {str(number): f"Zoë {number}" for number in range(300)}
+        self.store.set_many(values)
+        self.sql(f"UPDATE {self.table} SET dta_expires = dta_expires - 1000")
+        self.assertEqual(list(self.store.get_many(["unknown", *values])), [None, *values.values()])
+
+    def test_a_users_devices_include_those_that_an_earlier_release_adds(self) -> None:
+        self.assertEqual(self.store.device_candidates('"ann"'), [])
+
+        long = os.urandom(2500).hex()
+        for number, user in enumerate(["ann", "anna", "Zoë", 'a"b', "\0\ud800", long]):
+            for language, separators in (("py", (", ", ": ")), ("js", (",", ":"))):
+                record = json.dumps({"mpin_id": '{"user":"ann"}', "user": user}, separators=separators)
+                self.sql(f"INSERT INTO {self.table} (key, value) VALUES ('device:{language}{number}', '{record}')")
+            found = self.store.device_candidates(json.dumps(user))
+            self.assertEqual(sorted(found), [f"device:js{number}", f"device:py{number}"])
+
+        self.store.set("device:damaged", "no JSON")
+        self.store.set("other:a", '{"user": "ann"}')
+        self.assertEqual(len(self.store.device_candidates('"ann"')), 2)
+
+    def test_a_users_devices_are_found_by_an_index(self) -> None:
+        self.store.set_many({f"device:{number}": json.dumps({"user": str(number)}) for number in range(2000)})
+        self.assertEqual(self.store.device_candidates('"7"'), ["device:7"])
+        self.sql(f"ANALYZE {self.table}")
+        transaction = self.store._open()
+
+        @contextmanager
+        def explaining() -> Iterator[Callable[..., object]]:
+            with transaction as run:
+                yield lambda sql, *values: [row[-1:] for row in run(f"{self.EXPLAIN} {sql}", *values)]
+
+        with patch.object(self.store, "_open", explaining):
+            plan = " ".join(self.store.device_candidates('"7"'))
+        self.assertIn(f"{self.table}_dta_user", plan)
+        self.assertRegex(plan, "SEARCH|Index Cond")
 
     def test_workers_make_the_table_at_once(self) -> None:
         stores = [self.open(table=self.table) for _ in range(6)]
@@ -96,6 +137,8 @@ class Sqlite(unittest.TestCase):
 
 
 class Postgres(Sqlite):
+    EXPLAIN = "EXPLAIN"
+
     def open(self, **options: str) -> PostgresStore:
         store = PostgresStore(URL, **options)
         self.addCleanup(store.close)
@@ -124,7 +167,7 @@ class Postgres(Sqlite):
         [[server]] = self.sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'held'")
         os.kill(server, signal.SIGSTOP)
         self.addCleanup(os.kill, server, signal.SIGCONT)
-        with patch("dta_client._stores._TIMEOUT", 0.2):
+        with patch("dta_client._postgres_store.TIMEOUT", 0.2):
             self.assertRaisesRegex(StoreError, "no connection within", store.increment, "count")
         self.assertEqual(store.increment("count"), 2)
 
@@ -149,12 +192,77 @@ class Postgres(Sqlite):
         with closing(PostgresStore(URL.replace("dta@", "guest@"), table=self.table)) as store:
             check_store(store, transaction=None, threads=1)
 
+            store.set("device:a", '{"user": "ann"}')
+            with self.assertLogs("dta_client") as warnings:
+                self.assertEqual([store.device_candidates('"ann"') for _ in range(2)], [["device:a"]] * 2)
+            self.assertEqual(len(warnings.output), 1)
+
+            self.store.device_candidates('"ann"')
+        with closing(PostgresStore(URL.replace("dta@", "guest@"), table=self.table)) as store, self.assertNoLogs():
+            store.device_candidates('"ann"')
+
+
+class WriteAheadLog(unittest.TestCase):
+    def setUp(self) -> None:
+        self.path = Path(f"{next(TABLES)}.db")
+        self.store = SqliteStore(self.path)
+
+    def as_an_earlier_release(self) -> sqlite3.Connection:
+        """Begins a call as 0.9.0 does."""
+        connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
+        self.addCleanup(connection.close)
+        connection.executescript("PRAGMA synchronous = EXTRA; BEGIN IMMEDIATE")
+        return connection
+
+    def test_the_first_call_waits_for_a_worker_of_an_earlier_release(self) -> None:
+        earlier = self.as_an_earlier_release()
+        earlier.execute("CREATE TABLE kept (key text PRIMARY KEY, value text NOT NULL, dta_expires bigint)")
+        earlier.execute("INSERT INTO kept (key, value) VALUES ('count', '1')")
+
+        threading.Timer(0.2, earlier.commit).start()
+        self.assertEqual(self.store.increment("count"), 2)
+        self.assertEqual(self.as_an_earlier_release().execute("SELECT value FROM kept").fetchall(), [("2",)])
+
+    def test_a_read_does_not_wait_for_a_write(self) -> None:
+        self.store.set("key", "value")
+        self.as_an_earlier_release().execute("DELETE FROM kept")
+        self.assertEqual(self.store.get("key"), "value")
+
+    def test_a_killed_worker_keeps_the_count_that_it_made_after_its_parent_closed_the_file(self) -> None:
+        self.store.increment("count")
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            if not (child := os.fork()):
+                try:
+                    self.store.increment("count")
+                    theirs.send(b".")
+                    theirs.recv(1)
+                    self.store.increment("count")
+                finally:
+                    os.kill(os.getpid(), signal.SIGKILL)
+
+            theirs.close()
+            ours.recv(1)
+            self.store.increment("count")
+            self.store.close()
+            ours.send(b".")
+            os.waitpid(child, 0)
+        self.assertEqual(self.store.get("count"), "4")
+
+    def test_a_replaced_file_stops_the_store(self) -> None:
+        self.store.increment("count")
+        self.path.unlink()
+        for _ in range(2):
+            self.assertRaisesRegex(StoreError, "replaced or deleted", self.store.increment, "count")
+            self.path.touch()
+
 
 class Defaults(unittest.TestCase):
     def test_a_new_file_is_private(self) -> None:
         self.addCleanup(os.umask, os.umask(0o022))
-        SqliteStore("private.db").set("key", "value")
-        self.assertEqual(Path("private.db").stat().st_mode & 0o777, 0o600)
+        with closing(SqliteStore("private.db")) as store:
+            store.set("key", "value")
+            self.assertEqual([file.stat().st_mode & 0o777 for file in Path().glob("private.db*")], [0o600] * 3)
 
     def test_a_remote_server_without_tls_learns_nothing_unless_the_url_allows_it(self) -> None:
         server = socket.create_server(("127.0.0.1", 0))
