@@ -23,6 +23,18 @@ fn the_modules_hide_their_secrets_and_check_each_proof_once() {
 }
 
 #[test]
+fn the_python_package_repeats_no_costly_step() {
+    let dtas = ["east", "west"].map(Dta::unlocked);
+    let customer = TestCustomer::register(&dtas.each_ref(), "acme");
+    let script = format!(
+        "cc -shared -fPIC -o syncs.so {SCRIPTS}/syncs.c
+        export PYTHONPATH=$ROOT/clients/python/src XDG_CACHE_HOME=$PWD/cache
+        LD_PRELOAD=$PWD/syncs.so $ROOT/target/clients/bin/python -B {SCRIPTS}/costs.py"
+    );
+    sh(&customer.path("."), &script).ok();
+}
+
+#[test]
 fn a_bundled_server_needs_no_file_of_the_package() {
     let dta = Dta::unlocked("east");
     let customer = TestCustomer::register(&[&dta], "acme");
