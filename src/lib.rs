@@ -204,7 +204,6 @@ enum HsmSubcommand {
 
 /// Runs the command that the command line names.
 pub fn main() -> ExitCode {
-    server_support::process::allow_huge_pages(false);
     let cli = match read_command_line() {
         Ok(cli) => cli,
         Err(error) => return error_output::finish(Err(error)),

@@ -25,7 +25,7 @@ const DEFAULT_CONFIG: &str = "/etc/dta/authority.toml";
 const USAGE: &str = "dta-authority [--config FILE | --version | --help]";
 
 fn main() -> ExitCode {
-    process::allow_huge_pages(false);
+    process::forbid_huge_pages();
     let error = run(&Vec::from_iter(std::env::args_os().skip(1))).err();
     let code = error
         .as_ref()

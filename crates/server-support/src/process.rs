@@ -93,11 +93,11 @@ pub fn exit_without_handlers(code: u8) -> ! {
     signal_hook::low_level::exit(code.into())
 }
 
-/// Whether the allocator may have huge pages. They save CPU time in a process with many busy threads, but double its
-/// memory. This replaces what the process has inherited, and its children inherit it. The kernel can still forbid them.
-pub fn allow_huge_pages(allow: bool) {
+/// Keeps transparent huge pages from this process and its children, because they double a server's memory. In `dta`,
+/// the allocator does this itself.
+pub fn forbid_huge_pages() {
     #[expect(clippy::let_underscore_must_use, reason = "either kind of page works")]
-    let _ = rustix::thread::disable_transparent_huge_pages(!allow);
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// How many computations run at once: one per core.

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io::Write;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -35,22 +34,20 @@ fn peak(process: u32) -> u64 {
 }
 
 #[test]
-fn only_a_verifier_on_postgres_may_have_huge_pages() {
-    let may_have = |process| figure(process, "THP_enabled:") == 1;
-    for on_postgres in [false, true] {
-        let instance = LoginInstance::prepare("https")
-            .with_postgres(on_postgres)
-            .running();
-        let dta = &instance.dtas[0];
-        for server in [&instance.portal, &dta.proxy, &dta.authority] {
-            assert!(!may_have(server.as_ref().unwrap().id()));
-        }
-        // A kernel may have been built without them.
-        let is_wanted = on_postgres && Path::new("/sys/kernel/mm/transparent_hugepage").exists();
-        assert_eq!(
-            may_have(instance.verifier.as_ref().unwrap().id()),
-            is_wanted
-        );
+fn no_server_may_have_huge_pages() {
+    // Only on PostgreSQL does a verifier have many threads, each of which would hold one.
+    let instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
+    let dta = &instance.dtas[0];
+
+    for server in [
+        &instance.verifier,
+        &instance.portal,
+        &dta.proxy,
+        &dta.authority,
+    ] {
+        assert_eq!(figure(server.as_ref().unwrap().id(), "THP_enabled:"), 0);
     }
 }
 

@@ -84,8 +84,6 @@ pub fn run(file: PathBuf) -> Result {
     crate::http_client::use_proxy_beside(&file);
 
     let verifier = VerifierServer::open(file)?;
-    // On PostgreSQL it has many busy threads: one for each decision in progress.
-    process::allow_huge_pages(verifier.database.is_shared());
     process::runtime()
         .map_err(failed)?
         .block_on(serve(verifier, inherited, hangups))
