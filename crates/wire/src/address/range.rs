@@ -38,13 +38,16 @@ impl FromStr for IpRange {
             text: text.to_owned(),
         };
 
-        let network: IpNet = match text.parse::<IpAddr>() {
-            Ok(address) => address.into(),
-            Err(_) => text.parse().map_err(|_| malformed())?,
+        // `ipnet` alone would read `010` as ten, where other programs read it as octal.
+        let (written, _) = text.split_once('/').unwrap_or((text, ""));
+        let address: IpAddr = written.parse().map_err(|_| malformed())?;
+        let network: IpNet = match written == text {
+            true => address.into(),
+            false => text.parse().map_err(|_| malformed())?,
         };
 
         // An IPv4-mapped IPv6 range would never match.
-        if network.addr().to_canonical() != network.addr() {
+        if address.to_canonical() != address {
             return Err(malformed());
         }
         if network.trunc() != network {
@@ -130,6 +133,7 @@ mod tests {
             "",
             "192.0.2.0/33",
             "192.0.2/24",
+            "010.0.0.0/8",
             "192.0.2.0/+8",
             "192.0.2.0/",
             "::/129",
