@@ -54,8 +54,8 @@ struct LogAcceptanceArgs {
     /// The D-TA [default: each one that has a new log].
     #[arg(long, value_name = "NAME")]
     dta: Option<String>,
-    /// Accept the new log even if the D-TA gives no reason for it. A D-TA gives no reason if it runs release 0.4.0, or
-    /// if its new log is over a month old.
+    /// Accept the new log even if the D-TA gives no reason for it. A D-TA gives no reason if its new log is over a
+    /// month old.
     #[arg(long, requires = "dta")]
     without_reason: bool,
     /// Accept the new log without asking for confirmation.

@@ -451,15 +451,9 @@ async function afterMoving(local, pin, then) {
     );
   };
   if (moves) return tryPin(local, pin, () => ({ to: 'move' }), begin);
-  // An earlier verifier does not know this purpose, and says so before it counts a try.
   return logIn(local, pin, { to: 'renew' }).then(
     (accepted) => news(accepted, () => begin(accepted)),
-    (error) =>
-      is(error, 'malformed')
-        ? then(local, pin)
-        : is(error, ...FINAL)
-          ? deviceIsOut(local, error)
-          : Promise.reject(error),
+    (error) => (is(error, ...FINAL) ? deviceIsOut(local, error) : Promise.reject(error)),
   );
 }
 

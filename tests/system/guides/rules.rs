@@ -59,16 +59,22 @@ fn only_the_contents_and_the_pages_that_a_forge_looks_for_lie_loose() {
 }
 
 #[test]
-fn the_guide_names_no_release() {
+fn the_guide_names_only_the_release_from_which_a_system_upgrades() {
     let releases = pages_in("releases");
+    let mut named = std::collections::BTreeSet::new();
     for page in pages_in("guide") {
         let text = read_guide(&page);
         let numbers = text.split(|c: char| !c.is_ascii_digit() && c != '.');
         for number in numbers.map(|number| number.trim_matches('.')) {
-            let is_release = releases.contains(&format!("releases/{number}.md"));
-            assert!(!is_release, "{page} names {number}");
+            if releases.contains(&format!("releases/{number}.md")) {
+                named.insert(format!("{page} names {number}"));
+            }
         }
     }
+
+    let oldest = base::release::OLDEST_PEER;
+    let expected = format!("guide/operations/upgrade.md names {oldest}");
+    assert_eq!(named, [expected].into());
 }
 
 #[test]

@@ -262,9 +262,11 @@ fn an_hsm_that_cannot_be_backed_up_needs_a_recovery_quorum_or_a_second_hsm() {
         assert!(!findings.contains("seal key"), "{findings}");
     }
 
-    // A script of release 0.7.0 may still record that item.
-    east.sh(&format!("dta backup copied --root . --kept {label}"))
-        .ok();
+    let recorded = east.sh(&format!("dta backup copied --root . --kept {label}"));
+    assert_output_contains(
+        recorded.failed(4),
+        "is not on the list of items to keep off-site",
+    );
 }
 
 /// Runs each command by which the doctor wants something recorded as kept, and returns the items.
