@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use base::{Error, ExitKind, Result};
 use cli_support::{output, terminal_io};
 
+use crate::json_errors;
+
 /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {
     let lines = error.lines();
@@ -36,6 +38,7 @@ pub(crate) fn is_coloured() -> bool {
 /// Prints a tool's error, if any, and returns the exit code. A tool whose output was lost fails too: silently if the
 /// reader went away, as `head` does.
 pub(crate) fn finish(result: Result) -> ExitCode {
+    json_errors::print_outcome(result.as_ref().err());
     if result.is_ok() && output::is_pipe_closed() {
         return ExitKind::Failed.into();
     }

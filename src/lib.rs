@@ -16,6 +16,7 @@ mod csv;
 mod customer_keys;
 mod error_output;
 mod help;
+mod json_errors;
 mod synonyms;
 
 use std::io::{ErrorKind, IsTerminal};
@@ -32,7 +33,7 @@ pub use self::commands::audit::ForkProofFile;
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("DTA_COMMIT"), ")");
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 refused or \
-    verification failed, 5 HSM, 6 state conflict or already exists, 7 audit blocked.";
+    verification failed, 5 HSM, 6 conflict, exists already or waits for people, 7 audit blocked.";
 
 /// An HSM-backed Distributed Trusted Authority for M-Pin.
 #[derive(Debug, Parser)]
@@ -44,6 +45,9 @@ struct Cli {
     /// Print the result as JSON, and everything else on standard error.
     #[arg(long, global = true, display_order = 900)]
     json: bool,
+    /// Print a failure as JSON too. This implies --json.
+    #[arg(long, global = true, display_order = 900)]
+    json_errors: bool,
     #[command(subcommand)]
     command: TopLevelCommand,
 }
@@ -218,9 +222,6 @@ pub fn main() -> ExitCode {
     if cli.non_interactive {
         cli_support::terminal_io::disable_prompts();
     }
-    if cli.json {
-        cli_support::output::enable_json();
-    }
 
     if let TopLevelCommand::Dev(args) = &cli.command {
         // The user's command decides the exit code, and must not inherit the ban on core dumps.
@@ -230,6 +231,7 @@ pub fn main() -> ExitCode {
         let error = run(cli.command).err();
         let code = error.as_ref().map_or(0, |error| error.exit() as u8);
 
+        json_errors::print_outcome(error.as_ref());
         server_support::logging::finish(move || error.iter().for_each(error_output::print));
         if has_vendor_code {
             server_support::process::exit_without_handlers(code);
@@ -265,7 +267,7 @@ fn read_command_line() -> Result<Cli> {
     let matches = match program.try_get_matches_from_mut(&arguments) {
         Ok(matches) => matches,
         Err(error) => {
-            commands::request::print_usage_error(&error);
+            json_errors::enable_from_arguments();
             if error.kind() == clap::error::ErrorKind::InvalidSubcommand
                 && let Some(suggestion) = synonyms::suggest(&arguments)
             {
@@ -280,18 +282,28 @@ fn read_command_line() -> Result<Cli> {
             }
         }
     };
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let cli = Cli::from_arg_matches(&matches).map_err(|error| print_and_exit(&error))?;
+    if cli.json_errors {
+        cli_support::output::enable_json_errors();
+    }
 
+    // A command that has no result in JSON still takes `--json-errors`.
     let name = full_name(&matches);
-    if cli.json && !help::has_json(&name) {
+    if help::has_json(&name) && (cli.json || cli.json_errors) {
+        cli_support::output::enable_json();
+    } else if cli.json {
         let what = format!("`{name}` has no --json\n");
-        clap::Error::raw(clap::error::ErrorKind::UnknownArgument, what).exit();
+        let error = clap::Error::raw(clap::error::ErrorKind::UnknownArgument, what);
+        return Err(print_and_exit(&error));
     }
     Ok(cli)
 }
 
 /// Prints help, the version or a usage error. Returns only if help or the version was lost, which clap would ignore.
 fn print_and_exit(message: &clap::Error) -> Error {
+    if message.use_stderr() {
+        json_errors::print_usage_error(message);
+    }
     match message.print() {
         Err(error) if !message.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
             cli_support::output::stdout_error(&error)

@@ -171,7 +171,10 @@ fn shared_rows(program: &Command) -> BTreeMap<&str, String> {
 /// A command's arguments, without those that every command has.
 fn listed_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|flag| {
-        let is_global = matches!(flag.get_long(), Some("help" | "json" | "non-interactive"));
+        let is_global = matches!(
+            flag.get_long(),
+            Some("help" | "json" | "json-errors" | "non-interactive")
+        );
         !flag.is_hide_set() && !is_global && !command.is_subcommand_required_set()
     })
 }

@@ -6,14 +6,18 @@
 
 use std::fmt::Arguments;
 use std::io::{self, Write};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use base::error::failed;
+use base::error::{conflict, failed};
 use base::{Error, Result};
 use serde::Serialize;
+use serde_json::{Map, Value, json};
 
 static JSON: AtomicBool = AtomicBool::new(false);
+static JSON_ERRORS: AtomicBool = AtomicBool::new(false);
+/// With `--json-errors`, the last result. It waits here, because the command's error may have to join it.
+static HELD_RESULT: Mutex<Option<Value>> = Mutex::new(None);
 
 /// Keeps standard output for JSON from now on. Screens then go to standard error.
 pub fn enable_json() {
@@ -27,11 +31,82 @@ pub fn is_json() -> bool {
     JSON.load(Ordering::Relaxed)
 }
 
-/// Prints a value as one line of JSON on standard output.
+/// Holds each result back from now on. The program must call [`print_held_result`] before it exits.
+pub fn enable_json_errors() {
+    JSON_ERRORS.store(true, Ordering::Relaxed);
+}
+
+/// Whether the command was given `--json-errors`.
+#[must_use]
+pub fn has_json_errors() -> bool {
+    JSON_ERRORS.load(Ordering::Relaxed)
+}
+
+/// Prints a value as one line of JSON on standard output. With `--json-errors`, the line appears at the next result, at
+/// [`check_written`], or when the command ends.
 pub fn print_json(value: &impl Serialize) -> Result {
+    if has_json_errors() {
+        print_held_result(Map::new());
+        *held_result() = Some(serde_json::to_value(value).map_err(failed)?);
+        return Ok(());
+    }
+
     let text = serde_json::to_string(value).map_err(failed)?;
     write(format_args!("{text}\n"));
     Ok(())
+}
+
+/// Whether a result waits for [`print_held_result`].
+#[must_use]
+pub fn has_held_result() -> bool {
+    held_result().is_some()
+}
+
+/// Prints the held result with further members. If there is no object to join, they get a line of their own.
+pub fn print_held_result(mut members: Map<String, Value>) {
+    let held = held_result().take();
+    if let Some(mut result) = held {
+        if let Some(object) = result.as_object_mut() {
+            object.append(&mut members);
+        }
+        write(format_args!("{result}\n"));
+    }
+    if !members.is_empty() {
+        write(format_args!("{}\n", Value::Object(members)));
+    }
+}
+
+fn held_result() -> MutexGuard<'static, Option<Value>> {
+    HELD_RESULT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The people who must act before a command can go on: the value of `waiting_for`.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AwaitedParty {
+    Approvers,
+    Holders,
+    /// Those who run this machine, or another D-TA.
+    Operators,
+}
+
+/// The error, with exit code 6, of a command that waits for people. With `--json`, this prints the object `details`
+/// with the further members `waiting_for` and `names`.
+#[must_use]
+pub fn waiting(
+    party: AwaitedParty,
+    names: &[impl AsRef<str>],
+    mut details: Value,
+    message: impl Into<String>,
+) -> Error {
+    if is_json() {
+        details["waiting_for"] = json!(party);
+        details["names"] = names.iter().map(|name| json!(name.as_ref())).collect();
+        if let Err(error) = print_json(&details) {
+            return error;
+        }
+    }
+    conflict(message.into())
 }
 
 /// Prints a command's result as JSON, or has `for_people` print it as text.
@@ -58,6 +133,7 @@ pub fn write(text: Arguments<'_>) {
 
 /// Fails if any output was lost. Call it before a step that relies on somebody having the output.
 pub fn check_written() -> Result {
+    print_held_result(Map::new());
     FAILURE.get().map(stdout_error).map_or(Ok(()), Err)
 }
 

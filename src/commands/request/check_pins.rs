@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::error::error_chain;
 use base::time::unix_seconds;
 use base::{Error, ExitKind, Result};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use client::config::KeyPin;
 use client::{Client, ClientError, Config, DtaCapabilities, DtaError, MissingProof, SurveyWait};
 use futures_util::future::join_all;
@@ -15,7 +15,6 @@ use wire::api::{
     AuthorityIdHex, CustomerStatus, KeyRole, KeyVersion, MasterKeyInfo, PolicyOperation, Suite,
 };
 
-use super::json_errors::print_json;
 use super::{DtaSelectionArgs, failure, run_blocking};
 
 /// `dta request key`

@@ -3,20 +3,40 @@
 use std::error::Error as StdError;
 use std::fmt;
 use std::io::ErrorKind;
+use std::sync::{Mutex, PoisonError};
 
 use base::{Error, ExitKind};
 use client::failure::RewordedCallError;
 pub(crate) use client::failure::{from_client_error as client, from_config_error, is_final};
 use client::{ClientError, DtaError};
 use serde::Serialize;
+use serde_json::{Value, json};
 use wire::ProblemType;
 
 /// The longest wait that an unsigned reply can ask for, in seconds. The crate `client` has the same limit.
 const MAX_UNSIGNED_RETRY_SECS: u32 = 10;
 
+static MEMBER_FAILURES: Mutex<Vec<Value>> = Mutex::new(Vec::new());
+
+/// Records a member of a group that has failed to contribute to a call.
+pub(super) fn record_member_failure(dta: &str, error: &str) {
+    if cli_support::output::has_json_errors() {
+        let mut failures = MEMBER_FAILURES
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        failures.push(json!({ "dta": dta, "error": error }));
+    }
+}
+
+/// The value of the JSON member "troubles". It is empty without `--json-errors`.
+pub(crate) fn member_failures() -> Vec<Value> {
+    let failures = MEMBER_FAILURES.lock();
+    failures.unwrap_or_else(PoisonError::into_inner).clone()
+}
+
 /// The members of the JSON object `error` by which a program decides what to do.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct FailureDetails {
+pub(crate) struct FailureDetails {
     dta: Option<String>,
     problem: Option<&'static str>,
     /// Whether the D-TA has signed the problem.
@@ -27,7 +47,7 @@ pub(super) struct FailureDetails {
 
 impl FailureDetails {
     /// The details of the failed call that caused an error. An error without such a cause has none.
-    pub(super) fn from_error(error: &Error) -> Self {
+    pub(crate) fn from_error(error: &Error) -> Self {
         if let Some(known) = error.downcast_ref::<ErrorWithDetails>() {
             return known.details.clone();
         }

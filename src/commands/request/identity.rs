@@ -2,11 +2,9 @@
 
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use client::mpin_id::MpinId;
 use wire::api::IdentityHex;
-
-use super::json_errors::print_json;
 
 /// `dta request new-identity`
 #[derive(Debug, clap::Args)]

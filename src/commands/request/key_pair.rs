@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use wire::keys::{SignatureAlgorithm, SigningKey};
 
-use super::json_errors::print_json;
 use super::log_check::DeclaredKeys;
 
 /// `dta request new-key`

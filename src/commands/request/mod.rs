@@ -8,7 +8,6 @@ mod check_pins;
 pub(crate) mod connect;
 pub(crate) mod failure;
 mod identity;
-mod json_errors;
 mod key_pair;
 mod key_split;
 mod log_check;
@@ -23,22 +22,15 @@ use std::future::Future;
 use std::path::PathBuf;
 
 use base::Result;
-use base::error::usage;
-use cli_support::output::is_json;
 use cli_support::terminal_io;
 use client::{Client, DtaSelection, KeySelection, MissingProof};
 use mpin::Encoding;
 pub(crate) use server_support::process::run_blocking;
 use wire::api::KeyVersion;
 
-pub(crate) use self::json_errors::print_usage_error;
-
 /// `dta request`
 #[derive(Debug, clap::Args)]
 pub(crate) struct RequestArgs {
-    /// With --json: always print one JSON object, with the member `error` after a refusal or a failure.
-    #[arg(long, global = true, display_order = 900)]
-    json_errors: bool,
     #[command(subcommand)]
     command: RequestCommand,
 }
@@ -109,21 +101,7 @@ pub(crate) enum RequestCommand {
 }
 
 pub(crate) fn run(args: RequestArgs) -> Result {
-    if !args.json_errors {
-        return dispatch(args.command);
-    }
-
-    json_errors::run_with_json_errors(|| {
-        // clap cannot require a global flag that stands before the subcommand.
-        if !is_json() {
-            return Err(usage("--json-errors needs --json").remedy_is("pass both flags"));
-        }
-        dispatch(args.command)
-    })
-}
-
-fn dispatch(command: RequestCommand) -> Result {
-    match command {
+    match args.command {
         RequestCommand::NewKey(args) => key_pair::run(&args),
         RequestCommand::NewIdentity(args) => identity::run(&args),
         RequestCommand::ClientShare(args) => shares::client_share(&args),
@@ -198,7 +176,7 @@ struct ShareOutputArgs {
     #[arg(long, default_value = "compressed")]
     encoding: Encoding,
     /// Print only hexadecimal digits, one share per line.
-    #[arg(long, conflicts_with = "json")]
+    #[arg(long, conflicts_with_all = ["json", "json_errors"])]
     raw: bool,
     /// Write to this new file (mode 0600) instead: hexadecimal digits, or JSON with --json.
     #[arg(long, value_name = "FILE")]
@@ -225,7 +203,7 @@ pub(crate) fn wait_and_report<T>(client: &Client, call: impl Future<Output = T>)
         let answer = call.await;
         for (dta, trouble) in client.troubles().await {
             terminal_io::print_diagnostic("note: ", &format!("D-TA {dta}: {trouble}"));
-            json_errors::record_member_failure(&dta, &trouble);
+            failure::record_member_failure(&dta, &trouble);
         }
         answer
     })

@@ -1,14 +1,12 @@
 //! Printing and writing what was issued.
 
-use std::path::Path;
-
 use base::Result;
 use base::files::{self, FileVisibility};
-use cli_support::output::is_json;
+use cli_support::output::{self, is_json};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::{ShareOutputArgs, json_errors};
+use super::ShareOutputArgs;
 
 /// One result in its three output formats.
 pub(super) struct FormattedShares {
@@ -37,20 +35,13 @@ pub(super) fn print_or_write(output_args: &ShareOutputArgs, formatted: &Formatte
     };
     if let Some(path) = &output_args.out {
         files::create(path, bare.as_bytes(), FileVisibility::Secret)?;
-        print_written(path)?;
+        output::print(&json!({ "written": path.to_string_lossy() }), |_| {
+            println!("written: {}", path.display())
+        })?;
     } else if is_json() || output_args.raw {
         print!("{}", bare.as_str());
     } else {
         print!("{}", formatted.human.as_str());
     }
-    Ok(())
-}
-
-/// Names the file that holds the result. `--json` alone prints this as text, and programs may rely on that.
-fn print_written(path: &Path) -> Result {
-    if json_errors::is_enabled() {
-        return json_errors::print_json(&json!({ "written": path.to_string_lossy() }));
-    }
-    println!("written: {}", path.display());
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use base::Result;
 use base::error::error_chain;
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io;
 use client::failure::{ensure_synced, partition_answers};
 use client::{Client, ClientError, DtaAnswer, DtaGroup, MAX_SYNCED, RevocationSyncReport};
@@ -10,7 +10,6 @@ use serde_json::json;
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
-use super::json_errors::print_json;
 use super::{DtaSelectionArgs, failure, run_blocking};
 use crate::customer_keys::unnamed_revocations_note;
 

@@ -217,7 +217,7 @@ fn issuing_keys<T>(issued: &IssuedShare<T>) -> IssuingKeysJson {
         suite: issued.suite,
         commitment: issued.commitment.to_string(),
         keys: issued.keys.iter().map(key).collect(),
-        troubles: super::json_errors::member_failures(),
+        troubles: super::failure::member_failures(),
     }
 }
 

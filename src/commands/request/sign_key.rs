@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Hex, Result};
 use ceremony::cli::key_request::format_date;
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use client::{Config, RequestRecord, RequestRecordStore};
 use wire::key_request::SignedKeyRequest;
 
-use super::json_errors::print_json;
 use super::{DtaSelectionArgs, connect, failure};
 use crate::customer_keys::KeyRequestArgs;
 

@@ -10,6 +10,8 @@ use super::*;
 struct TestCommandLine {
     #[arg(long, global = true)]
     json: bool,
+    #[arg(long, global = true)]
+    json_errors: bool,
     #[command(subcommand)]
     command: RequestCommand,
 }
@@ -20,7 +22,9 @@ fn parse(line: &str) -> Result<RequestCommand, clap::Error> {
 
 fn run_in(directory: &TempDir, line: &str) -> Result {
     let line = line.replace("DIR", &directory.path().display().to_string());
-    dispatch(parse(&line).unwrap())
+    run(RequestArgs {
+        command: parse(&line).unwrap(),
+    })
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
 use base::{Error, ExitKind, Result};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use client::{DeviceTickets, TicketRequest};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
 use wire::sealed::RecipientKey;
@@ -13,7 +13,6 @@ use wire::ticket::{MAX_LIFETIME_SECONDS, TicketGrant, TicketOperation};
 use zeroize::Zeroizing;
 
 use super::identity::IdentityArgs;
-use super::json_errors::print_json;
 use super::{DtaSelectionArgs, failure};
 
 /// `dta request new-device-key`

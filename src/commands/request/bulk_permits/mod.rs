@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use base::plural::pluralise;
 use base::{Error, ExitKind, Result, files};
+use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io;
 use client::{Client, ClientError, CombinedPermitChunk, DayRange, IssuedShare};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -21,7 +22,7 @@ use wire::api::IdentityHex;
 use zeroize::Zeroizing;
 
 use self::partial_file::{PartialPermitFile, PermitFileHeader};
-use super::{DtaSelectionArgs, MasterKeyArgs, failure, json_errors, wait_and_report};
+use super::{DtaSelectionArgs, MasterKeyArgs, failure, wait_and_report};
 
 /// The permits to fetch.
 pub(super) struct BulkPermitRequest<'a> {
@@ -56,7 +57,7 @@ pub(super) fn fetch(request: &BulkPermitRequest<'_>) -> Result {
     let mut partial = PartialPermitFile::open(&path, &header, &identities, request.replace)?;
 
     let before = partial.identities();
-    if before > 0 && !json_errors::is_enabled() {
+    if before > 0 && !is_json() {
         println!("resuming after identity {before} of {}", identities.len());
     }
 
@@ -83,8 +84,8 @@ pub(super) fn fetch(request: &BulkPermitRequest<'_>) -> Result {
     let revoked = partial.revoked();
     partial.finish(request.out)?;
 
-    if json_errors::is_enabled() {
-        return json_errors::print_json(
+    if is_json() {
+        return print_json(
             &serde_json::json!({ "written": request.out.to_string_lossy(), "permits": permits, "revoked": revoked }),
         );
     }

@@ -3,7 +3,7 @@
 use base::Result;
 use base::time::unix_seconds;
 use cli_support::confirmation::{Question, confirm};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use client::key_split::{DeliveredSplit, UnfinishedSplit};
 use quorum::Timestamp;
@@ -14,7 +14,6 @@ use split::SupersededKey;
 use super::SplitArgs;
 use super::journal::{SplitFiles, SplitJournal};
 use super::progress::{SplitProgress, print_progress};
-use crate::commands::request::json_errors::print_json;
 
 /// A server that fetches only permits may ask just once a day.
 const IN_USE_SECONDS: u64 = 86_400;

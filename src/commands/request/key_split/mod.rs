@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::conflict;
 use cli_support::fingerprint;
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
 use client::key_split::SplitCoordinator;
 use serde_json::json;
@@ -23,7 +23,6 @@ use self::draft::SplitDraft;
 use self::finish::finish;
 use self::journal::{SplitFiles, SplitJournal};
 use self::progress::{SplitProgress, print_progress};
-use super::json_errors::print_json;
 use super::run_blocking;
 
 /// Split your master key across a group of D-TAs, so that any threshold number of parties can serve your requests.

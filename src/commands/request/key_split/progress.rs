@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use base::error::conflict;
 use base::plural::pluralise;
 use base::{Hash, Result};
-use cli_support::output::is_json;
+use cli_support::output::{self, AwaitedParty, is_json};
 use cli_support::{fingerprint, terminal_io};
 use client::key_split::{
     SplitAttempt, SplitCoordinator, SplitInterruption, SplitWait, SyncedRevocations,
@@ -13,7 +12,6 @@ use client::key_split::{
 use serde_json::json;
 
 use super::SplitArgs;
-use crate::commands::request::json_errors::print_json;
 use crate::commands::request::{failure, revoke};
 
 /// How long to wait before asking a member again.
@@ -63,20 +61,19 @@ impl SplitProgress<'_> {
     }
 
     fn stop_waiting<T>(&self, waiting: &[SplitWait]) -> Result<T> {
-        if is_json() {
-            let waiting = Vec::from_iter(
-                waiting
-                    .iter()
-                    .map(|wait| json!({ "dta": wait.name, "for": wait.reason })),
-            );
-            let words = fingerprint::from_hash(&self.hash.0);
-            print_json(
-                &json!({ "split": self.hash, "words": words, "state": "waiting", "waiting": waiting }),
-            )?;
-        }
-
         let names = Vec::from_iter(waiting.iter().map(|wait| wait.name.as_str()));
-        let error = conflict(format!("the split is waiting for {}", names.join(", ")));
+        let reasons = Vec::from_iter(
+            waiting
+                .iter()
+                .map(|wait| json!({ "dta": wait.name, "for": wait.reason })),
+        );
+        let words = fingerprint::from_hash(&self.hash.0);
+        let error = output::waiting(
+            AwaitedParty::Operators,
+            &names,
+            json!({ "split": self.hash, "words": words, "state": "waiting", "waiting": reasons }),
+            format!("the split is waiting for {}", names.join(", ")),
+        );
         Err(failure::mark_retryable(
             error.remedy_is("run the same command again later"),
         ))

@@ -10,7 +10,7 @@ use base::error::{error_chain, failed, refused, usage};
 use base::plural::pluralise;
 use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds};
 use base::{Error, Result};
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use cli_support::settings;
 use client::failure::RewordedCallError;
 use client::{
@@ -22,7 +22,6 @@ use serde_json::json;
 use self::reconcile::CustomerLogStatement;
 pub(super) use self::saved_state::DeclaredKeys;
 use self::saved_state::{LogCheckProgress, LogProgressFile};
-use super::json_errors::print_json;
 use super::{DtaSelectionArgs, connect, failure, run_blocking};
 
 /// How far back a first run reads, unless a key was declared earlier.

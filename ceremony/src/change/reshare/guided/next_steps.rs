@@ -1,9 +1,8 @@
 //! What a guided reshare tells the operator: where it stands, and who has to do what next.
 
-use base::error::refused;
 use base::plural::pluralise;
 use base::{Error, Result};
-use cli_support::output::{is_json, print_json};
+use cli_support::output::{self, AwaitedParty, is_json, print_json};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
 use holder::plan_approval::summary;
 use operator_protocol::approval::TooFewApprovals;
@@ -83,17 +82,16 @@ pub(super) fn wait_for_approvers(
         ),
     );
 
-    if is_json()
-        && let Err(error) =
-            print_json(&json!({ "waiting_for": "approvers", "names": waiting, "plan": files.plan }))
-    {
-        return error;
-    }
-    refused(format!(
-        "the reshare is waiting for {}, from {}",
-        pluralise(needed, "approval"),
-        waiting.join(", ")
-    ))
+    output::waiting(
+        AwaitedParty::Approvers,
+        &waiting,
+        json!({ "plan": files.plan }),
+        format!(
+            "the reshare is waiting for {}, from {}",
+            pluralise(needed, "approval"),
+            waiting.join(", ")
+        ),
+    )
     .remedy_is(format!(
         "put their .approval files into this directory, and run `{command}` again"
     ))
@@ -216,18 +214,12 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
     }
 
     let report = json!({
-        "waiting_for": "holders",
-        "names": missing.names(),
         "plan": files.plan,
         "request_file": files.request,
         "progress": open.progress,
     });
-    if is_json()
-        && let Err(error) = print_json(&report)
-    {
-        return error;
-    }
-    refused("the reshare is waiting for holders' answers").remedy_is(format!(
+    let message = "the reshare is waiting for holders' answers";
+    output::waiting(AwaitedParty::Holders, &missing.names(), report, message).remedy_is(format!(
         "put their answer files into this directory, and run `{command}` again"
     ))
 }
