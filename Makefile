@@ -126,10 +126,13 @@ check-fuzz: ## type-check the fuzz targets, which are a workspace of their own
 	cargo check --no-default-features --release --locked --manifest-path tests/fuzz/Cargo.toml \
 	  --config .cargo/checked.toml --config profile.release.debug=false --config 'profile.release.strip="debuginfo"'
 
-bench: ## what the issuing path costs, as ratios within one run
-	@packaging/scripts/prerequisites.sh
+bench: ## what issuing, sign-ins and each command, page and package call cost
+	@packaging/scripts/prerequisites.sh bench
 	cargo build --release --locked --package authority --target-dir target/authority
 	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --features mpin/bench --locked
+	$(MAKE) release
+	@packaging/scripts/clients.sh python
+	target/clients/bin/python -B tests/benches/interfaces/main.py
 
 lint: formatting lint-clients clippy ## formatting, clippy, and the linters and type checkers of the packages
 

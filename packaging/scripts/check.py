@@ -137,8 +137,8 @@ AREAS = [
     Area("tests/outside/*"),
     # Only `make models` runs these.
     Area("tests/models/*"),
-    # No test runs this bench. `make lint-clients` checks its code.
-    Area("tests/benches/peers/*"),
+    # No test runs these benches. `make lint-clients` checks their code.
+    Area("tests/benches/peers/* tests/benches/interfaces/*"),
     Area("tests/compat/*", "compat"),
     # This module computes the names of its golden files. `golden_readers` finds the modules that spell a name out.
     Area("tests/golden/script/*", "scripts"),

@@ -42,6 +42,11 @@ case ${1:-} in
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
     "$home/bin/ruff" check --no-cache --config pyproject.toml "${sources[@]}"
     "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
+    # The benchmark is checked apart, because its modules may have the names of others.
+    bench=$root/tests/benches/interfaces
+    "$home/bin/ruff" format --no-cache --config pyproject.toml --check "$bench"
+    "$home/bin/ruff" check --no-cache --config pyproject.toml --config "src = ['$bench']" "$bench"
+    MYPYPATH=src "$home/bin/mypy" --cache-dir "$home/mypy" "$bench"
     declarations
     npx eslint --max-warnings 0 .
     npx tsc --project "$root/tests/benches/peers"

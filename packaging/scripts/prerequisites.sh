@@ -6,6 +6,7 @@
 #   prerequisites.sh slow-tests          `make test-slow`
 #   prerequisites.sh tests               `make test-all`
 #   prerequisites.sh long-tests          `make test-long`; `repetitions`, `bare` and `arm64` are for some of its parts
+#   prerequisites.sh bench               `make bench`
 #   prerequisites.sh book|package|dist   the targets with these names
 #   prerequisites.sh program NAME        one program, whose Debian package has the same name
 set -euo pipefail
@@ -91,6 +92,14 @@ for_tests() {
   need git
   need haproxy
   need valgrind
+}
+
+for_bench() {
+  for_book
+  need postgresql has_postgres
+  need nodejs has node
+  need strace
+  need time any_file /usr/bin/time
 }
 
 for_repetitions() {
@@ -203,7 +212,7 @@ provide() {
   packaging/scripts/debian-packages.sh "${absent[@]}"
 }
 
-has "for_$task" || { echo "usage: $0 [basic-tests|slow-tests|tests|long-tests|repetitions|bare|arm64|book|package|dist|program NAME]" >&2; exit 2; }
+has "for_$task" || { echo "usage: $0 [basic-tests|slow-tests|tests|long-tests|repetitions|bare|arm64|bench|book|package|dist|program NAME]" >&2; exit 2; }
 has cargo || refuse "cargo was not found; this project builds with Rust 1.95 or newer" \
   "install Rust from https://rustup.rs and open a new shell"
 provide "for_$task"
