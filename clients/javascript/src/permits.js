@@ -47,7 +47,7 @@ export class Permits {
    * @returns {Promise<string | undefined>}
    */
   async ofDay(key, identity, day) {
-    const kept = (await this.#read(key, [identity])).get(identity);
+    const kept = parse(key, await this.#store.get(`permits:${identity}`));
     const held = since(kept, day);
     if (kept?.day === day && held.length) return held[0];
 
@@ -101,7 +101,8 @@ export class Permits {
       const { days } = await this.#currentLimits();
       /** @type {Record<string, string[]>} */
       const held = {};
-      for (const [identity, kept] of await this.#read(key, identities.slice(start, start + BATCH))) {
+      for await (const [identity, text] of getMany(this.#store, 'permits:', identities.slice(start, start + BATCH))) {
+        const kept = parse(key, text);
         // A job that runs again resumes where it stopped.
         if (kept?.day !== day || kept.permits.length < days) held[identity] = since(kept, day);
       }
@@ -132,16 +133,16 @@ export class Permits {
     if (this.#limits?.minute !== minute) this.#limits = { ...(await this.#issuer.limits()), minute };
     return this.#limits;
   }
+}
 
-  /** @param {LoginKey} key @param {string[]} identities @returns {Promise<Map<string, Kept | undefined>>} */
-  async #read(key, identities) {
-    const found = new Map();
-    for await (const [identity, text] of getMany(this.#store, 'permits:', identities)) {
-      const kept = JSON.parse(text ?? '{}');
-      found.set(identity, kept.key === key.name ? kept : undefined);
-    }
-    return found;
-  }
+/**
+ * Permits that were cached under another key count as none.
+ * @param {LoginKey} key @param {string | null | undefined} text
+ * @returns {Kept | undefined}
+ */
+function parse(key, text) {
+  const kept = JSON.parse(text || '{}');
+  return kept.key === key.name ? kept : undefined;
 }
 
 /**

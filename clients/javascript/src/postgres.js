@@ -76,9 +76,16 @@ export class PostgresStore {
 
   /** @param {string} key @returns {Promise<string | undefined>} */
   async get(key) {
-    const query = `SELECT value FROM ${this.#table} WHERE key = $1 AND ${IS_LIVE}`;
-    const [value] = await this.#open((run) => run(query, key));
-    return value;
+    await this.#requireTable();
+
+    // Six of a sign-in's ten calls are reads. In one message, which takes no parameters, a read is one round trip.
+    const { connection, results } = await this.#sendRepeatable(
+      (client) => `${BEGIN};
+        SELECT value FROM ${this.#table} WHERE key = ${client.escapeLiteral(String(key))} AND ${IS_LIVE};
+        COMMIT`,
+    ).catch((error) => Promise.reject(this.#storeError(error)));
+    connection.release();
+    return results.at(-2).rows[0]?.value;
   }
 
   /** @param {string} key @param {string} value @param {number} [seconds] @returns {Promise<void>} */
@@ -161,11 +168,14 @@ export class PostgresStore {
 
   /** @template T @param {(run: Run) => Promise<T>} work */
   async #open(work) {
-    if (!this.#hasTable) {
-      await this.#transaction((run) => this.#makeTable(run));
-      this.#hasTable = true;
-    }
+    await this.#requireTable();
     return this.#transaction(work);
+  }
+
+  async #requireTable() {
+    if (this.#hasTable) return;
+    await this.#transaction((run) => this.#makeTable(run));
+    this.#hasTable = true;
   }
 
   /**
@@ -211,32 +221,40 @@ export class PostgresStore {
     const run = async (text, ...values) => (await connection.query({ text, values, rowMode: 'array' })).rows.flat();
 
     try {
-      connection = await this.#begin();
+      ({ connection } = await this.#sendRepeatable(() => BEGIN));
       const result = await work(run);
       await run('COMMIT');
       connection.release();
       return result;
     } catch (error) {
       connection?.release(true);
-      // The driver's error may hold the URL, and its details may quote a row.
-      const advice = this.#isTlsImplied && /SSL|certificate/.test(reason(error)) ? `; ${TLS_ADVICE}` : '';
-      throw new StoreError(`PostgreSQL, table ${this.#name}: ${reason(error)}${advice}`);
+      throw this.#storeError(error);
     }
   }
 
-  async #begin() {
-    // A full pooler holds BEGIN back, so the wait for its answer is part of the wait for a connection.
+  /** The driver's error may hold the URL, and its details may quote a row. @param {unknown} error */
+  #storeError(error) {
+    const advice = this.#isTlsImplied && /SSL|certificate/.test(reason(error)) ? `; ${TLS_ADVICE}` : '';
+    return new StoreError(`PostgreSQL, table ${this.#name}: ${reason(error)}${advice}`);
+  }
+
+  /**
+   * Takes a connection, and sends a transaction's first statements on it. The caller releases the connection.
+   * @param {(connection: any) => string} message
+   */
+  async #sendRepeatable(message) {
+    // A full pooler holds the statements back, so the wait for their answer is part of the wait for a connection.
     const deadline = performance.now() + TIMEOUT;
 
-    // After a restart of the server, every idle connection is dead. Only BEGIN is ever repeated, so no try counts twice.
+    // After the server's restart, every idle connection is dead. Only BEGIN or a read is repeated, so no try counts twice.
     for (let failures = 0; ; failures++) {
       const connection = await this.#pool.connect();
       try {
-        await connection.query({ text: BEGIN, query_timeout: Math.max(1, deadline - performance.now()) });
-        return connection;
+        const query = { text: message(connection), query_timeout: Math.max(1, deadline - performance.now()) };
+        return { connection, results: await connection.query(query) };
       } catch (error) {
         connection.release(true);
-        if (/read timeout/.test(reason(error))) throw new Error(`no connection within ${TIMEOUT / 1000} seconds`);
+        if (/read timeout/.test(reason(error))) throw new Error(`no answer within ${TIMEOUT / 1000} seconds`);
         if (failures === CONNECTIONS) throw error;
       }
     }

@@ -56,7 +56,7 @@ class Permits:
     def of_day(self, key: LoginKey, identity: str, day: int) -> str | None:
         """Returns the permit, or None for a revoked device."""
         self._keep_late_answers(day)
-        kept = self._read(key, [identity])[identity]
+        kept = _parse(key, self._store.get(f"permits:{identity}"))
         held = kept.since(day) if kept else []
         if kept and kept.day == day and held:
             return held[0]
@@ -128,15 +128,16 @@ class Permits:
 
     def _read(self, key: LoginKey, identities: list[str]) -> dict[str, _Kept | None]:
         texts = self._store.get_many([f"permits:{identity}" for identity in identities])
-        kept: dict[str, _Kept | None] = {}
-        for identity, text in zip(identities, texts, strict=True):
-            record = json.loads(text or "{}")
-            is_of_key = record.get("key") == key.name
-            kept[identity] = _Kept(key.name, record["day"], record["permits"]) if is_of_key else None
-        return kept
+        return {identity: _parse(key, text) for identity, text in zip(identities, texts, strict=True)}
 
     def _keep(self, renewed: dict[str, _Kept]) -> None:
         self._store.set_many({f"permits:{identity}": json.dumps(asdict(kept)) for identity, kept in renewed.items()})
+
+
+def _parse(key: LoginKey, text: str | None) -> _Kept | None:
+    """Permits that were cached under another key count as none."""
+    record = json.loads(text or "{}")
+    return _Kept(key.name, record["day"], record["permits"]) if record.get("key") == key.name else None
 
 
 def _fill(key: LoginKey, held: dict[str, list[str]], window: range, at_once: int) -> dict[str, list[str]]:

@@ -61,62 +61,77 @@ class PostgresStore(SqlStore):
         with self._session() as session:
             session.close()
 
+    def _read(self, query: str, key: str) -> str | None:
+        """Takes one round trip instead of three. Six of a sign-in's ten calls are such reads."""
+        from psycopg.sql import Literal
+
+        def message(connection: Any) -> str:
+            # A message of several statements takes no parameters, so the driver quotes the key.
+            return f"{_BEGIN}; {query.replace('?', Literal(key).as_string(connection))}; COMMIT"
+
+        deadline = time.monotonic() + TIMEOUT
+        with self._session() as session:
+            return self._send_repeatable(session, message, deadline)
+
     @contextmanager
     def _transaction(self, *, changes_schema: bool) -> Iterator[Run]:
-        import psycopg
-
         def run(sql: str, *values: object) -> list[Any]:
             cursor = session.connection.execute(sql.replace("?", "%s"), values)
             return list(cursor) if cursor.description else []
 
         deadline = time.monotonic() + TIMEOUT
-        try:
-            with self._session() as session:
-                self._begin(session, deadline)
-                if changes_schema:
-                    run("SELECT pg_advisory_xact_lock(hashtext('dta-client'))")
-                yield run
-                session.connection.execute("COMMIT")
-        except psycopg.Error as error:
-            # The driver's error holds the password, and its details may quote a row.
-            raise StoreError(f"PostgreSQL, table {self._name}: {error.diag.message_primary or error}") from None
-        except TimeoutError:
-            raise StoreError(f"PostgreSQL, table {self._name}: no connection within {TIMEOUT} seconds") from None
+        with self._session() as session:
+            self._send_repeatable(session, lambda _: _BEGIN, deadline)
+            if changes_schema:
+                run("SELECT pg_advisory_xact_lock(hashtext('dta-client'))")
+            yield run
+            session.connection.execute("COMMIT")
 
     @contextmanager
     def _session(self) -> Iterator[_Session]:
+        import psycopg
+
+        place = f"PostgreSQL, table {self._name}"
         session = self._sessions.setdefault(os.getpid(), _Session())
         if not session.lock.acquire(timeout=TIMEOUT):
-            raise StoreError(f"PostgreSQL, table {self._name}: the connection was busy for {TIMEOUT} seconds")
+            raise StoreError(f"{place}: the connection was busy for {TIMEOUT} seconds")
 
         try:
             yield session
-        except BaseException:
+        except BaseException as error:
             session.close()
+            if isinstance(error, psycopg.Error):
+                # The driver's error holds the password, and its details may quote a row.
+                raise StoreError(f"{place}: {error.diag.message_primary or error}") from None
+            if isinstance(error, TimeoutError):
+                raise StoreError(f"{place}: no answer within {TIMEOUT} seconds") from None
             raise
         finally:
             session.lock.release()
 
-    def _begin(self, session: _Session, deadline: float) -> None:
+    def _send_repeatable(self, session: _Session, message: Callable[[Any], str], deadline: float) -> str | None:
         import psycopg
 
-        # The server may have restarted since the last call. Only BEGIN is ever repeated, so no try counts twice.
+        # The server may have restarted since the last call. Only BEGIN or a read is repeated, so no try counts twice.
         if session.connection:
             with suppress(psycopg.Error):
-                _begin_by(session.connection, deadline)
-                return
+                return _send_by(session.connection, message(session.connection), deadline)
             session.close()
 
         session.connection = self._connect()
-        _begin_by(session.connection, deadline)
+        return _send_by(session.connection, message(session.connection), deadline)
 
 
-def _begin_by(connection: Any, deadline: float) -> None:
-    """Begins a transaction. A full pooler holds the statement back, and then none of the server's time-outs applies."""
-    import psycopg
+def _send_by(connection: Any, message: str, deadline: float) -> str | None:
+    """Sends a transaction's first statements, and returns the value of the last query among them.
+
+    A full pooler holds them back, and then none of the server's time-outs applies.
+    """
+    from psycopg import OperationalError, pq
 
     libpq = connection.pgconn
-    libpq.send_query(_BEGIN.encode())
+    libpq.send_query(message.encode())
+    value: bytes | None = None
     with selectors.DefaultSelector() as selector:
         selector.register(libpq.socket, selectors.EVENT_READ)
         while True:
@@ -127,9 +142,12 @@ def _begin_by(connection: Any, deadline: float) -> None:
 
             result = libpq.get_result()
             if result is None:
-                return
-            if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
-                raise psycopg.OperationalError(result.error_message.decode(errors="replace").strip())
+                return None if value is None else value.decode()
+            if result.status == pq.ExecStatus.FATAL_ERROR:
+                reason = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
+                raise OperationalError(reason.decode(errors="replace").strip())
+            if result.status == pq.ExecStatus.TUPLES_OK:
+                value = result.get_value(0, 0) if result.ntuples else None
 
 
 def _connector(url: str) -> Callable[[], object]:

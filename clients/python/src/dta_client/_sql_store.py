@@ -50,9 +50,8 @@ class SqlStore(ABC):
         self._has_tried_index = False
 
     def get(self, key: str, /) -> str | None:
-        with self._open() as run:
-            rows = run(f"SELECT value FROM {self._table} WHERE key = ? AND {self._is_live}", key)
-        return rows[0][0] if rows else None
+        self._require_table()
+        return self._read(f"SELECT value FROM {self._table} WHERE key = ? AND {self._is_live}", key)
 
     def set(self, key: str, value: str, seconds: int | None = None, /) -> None:
         upsert = f"""INSERT INTO {self._table} (key, value, dta_expires) VALUES (?, ?, {self._NOW} + ?)
@@ -134,11 +133,14 @@ class SqlStore(ABC):
             )
 
     def _open(self, *, changes_schema: bool = False) -> AbstractContextManager[Run]:
+        self._require_table()
+        return self._transaction(changes_schema=changes_schema)
+
+    def _require_table(self) -> None:
         if not self._has_table:
             with self._transaction(changes_schema=True) as run:
                 self._make_table(run)
             self._has_table = True
-        return self._transaction(changes_schema=changes_schema)
 
     def _make_table(self, run: Run) -> None:
         """Creates the table, or adds a column to one that a site made. A complete table needs no right to do either."""
@@ -151,6 +153,10 @@ class SqlStore(ABC):
         if "dta_expires" not in columns:
             run(f"ALTER TABLE {self._table} ADD COLUMN dta_expires bigint")
             run(f"CREATE INDEX {self._name}_dta_expires ON {self._table} (dta_expires)")
+
+    @abstractmethod
+    def _read(self, query: str, key: str) -> str | None:
+        """Runs a query that changes nothing, and returns its one value."""
 
     @abstractmethod
     def _transaction(self, *, changes_schema: bool) -> AbstractContextManager[Run]:

@@ -85,6 +85,11 @@ class SqliteStore(SqlStore):
         """A copy of the store, as in a process pool, opens its own connection."""
         return {**vars(self), "_connection": None}
 
+    def _read(self, query: str, key: str) -> str | None:
+        with self._transaction(changes_schema=False) as run:
+            rows = run(query, key)
+        return rows[0][0] if rows else None
+
     @contextmanager
     def _transaction(self, *, changes_schema: bool) -> Iterator[Run]:
         import sqlite3

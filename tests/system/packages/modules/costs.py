@@ -119,8 +119,10 @@ class Syncs(unittest.TestCase):
         with self.syncs(2), patch("dta_client._login.mpin", side_effect=[b"", InterruptedError]):
             self.assertRaises(InterruptedError, logins.verify, answer)
 
-        with self.syncs(4):
+        # On PostgreSQL, `get` takes one round trip, and any other read takes three.
+        with self.syncs(4), patch.object(SqliteStore, "get", autospec=True, side_effect=SqliteStore.get) as get:
             device.log_in("4711")
+        self.assertEqual(get.call_count, 6)
 
         with closing(sqlite3.connect("logins.db", isolation_level=None)) as database:
             database.execute("DELETE FROM kept WHERE key LIKE 'permits:%'")

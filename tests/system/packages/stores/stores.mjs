@@ -50,6 +50,9 @@ test('a lost connection costs no call and no try, whether or not the pool has no
 
   assert.notDeepEqual(await sql('SELECT * FROM end_other_connections'), []);
   assert.equal(await store.increment('count'), 3);
+
+  execFileSync('node', ['--eval', script]);
+  assert.equal(await store.get('count'), '3');
 });
 
 test('the store passes the check, which leaves nothing, and a complete table needs no owner', async () => {
@@ -79,6 +82,21 @@ test('a search takes its text literally', async () => {
   const store = open('searched');
   for (const [key, value] of Object.entries({ 'a:1': '"100%_\\ë"', 'a:2': '"100 a\\ë"', 'b:1': '100%_\\ë' })) await store.set(key, value);
   assert.deepEqual(await store.scanValues('a:', '100%_\\ë'), ['a:1']);
+});
+
+test('a read takes one round trip, and takes its key literally', async (context) => {
+  const store = open('read');
+  const keys = ["'", '\\', "\\'; SELECT '", "' OR true --", '$1', 'Zoë'];
+  for (const key of keys) {
+    assert.equal(await store.get(key), undefined);
+    await store.set(key, `of ${key}`);
+  }
+
+  const { mock } = context.mock.method(pg.Client.prototype, 'query');
+  for (const key of keys) assert.equal(await store.get(key), `of ${key}`);
+  assert.equal(mock.callCount(), keys.length);
+
+  await assert.rejects(store.get("'\0"), /StoreError: PostgreSQL, table read: invalid/);
 });
 
 test('a batch is one commit, and replaces values and their expiry', async () => {
@@ -115,7 +133,7 @@ test('a server that holds a call back is given up after one wait', async (contex
   const [server] = await sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'stalled'");
   process.kill(server, 'SIGSTOP');
   context.after(() => process.kill(server, 'SIGCONT'));
-  await assert.rejects(store.increment('count'), /StoreError: .* no connection within 10 seconds/);
+  await assert.rejects(store.increment('count'), /StoreError: .* no answer within 10 seconds/);
   assert.equal(await store.increment('count'), 2);
 });
 

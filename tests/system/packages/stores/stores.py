@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import signal
 import socket
 import sqlite3
@@ -64,6 +65,13 @@ class Sqlite(unittest.TestCase):
         for key, value in (("a:1", '{"user": "100%_\\ë"}'), ("a:2", '{"user": "100 a\\ë"}'), ("b:1", "100%_\\ë")):
             self.store.set(key, value, None)
         self.assertEqual(self.store.scan_values("a:", "100%_\\ë"), ["a:1"])
+
+    def test_a_key_is_taken_literally(self) -> None:
+        keys = ["'", "\\", "\\'; SELECT '", "' OR true --", "?", "%s", "$1", "Zoë"]
+        for key in keys:
+            self.assertIsNone(self.store.get(key))
+            self.store.set(key, f"of {key}")
+        self.assertEqual([self.store.get(key) for key in keys], [f"of {key}" for key in keys])
 
     def test_a_batch_replaces_values_and_their_expiry(self) -> None:
         self.store.set("0", "old", 1000)
@@ -157,6 +165,19 @@ class Postgres(Sqlite):
         self.store.increment("count")
         self.assertTrue(self.sql("SELECT * FROM end_other_connections"))
         self.assertEqual(self.store.increment("count"), 2)
+        self.assertTrue(self.sql("SELECT * FROM end_other_connections"))
+        self.assertEqual(self.store.get("count"), "2")
+
+    def test_a_read_takes_one_round_trip(self) -> None:
+        self.store.set("key", "value")
+        libpq = self.store._sessions[os.getpid()].connection.pgconn  # type: ignore[union-attr]
+        with open("trace", "w") as trace:
+            libpq.trace(trace.fileno())
+            self.assertEqual(self.store.get("key"), "value")
+            libpq.untrace()
+
+        # The server ends each answer with this message. `I` says that no transaction is left open.
+        self.assertEqual(re.findall(r"ReadyForQuery\s+(\w)", Path("trace").read_text()), ["I"])
 
     def test_a_server_that_holds_the_call_back_is_given_up(self) -> None:
         store = PostgresStore(f"{URL}{'&' if '?' in URL else '?'}application_name=held", table=self.table)
@@ -168,7 +189,7 @@ class Postgres(Sqlite):
         os.kill(server, signal.SIGSTOP)
         self.addCleanup(os.kill, server, signal.SIGCONT)
         with patch("dta_client._postgres_store.TIMEOUT", 0.2):
-            self.assertRaisesRegex(StoreError, "no connection within", store.increment, "count")
+            self.assertRaisesRegex(StoreError, "no answer within", store.increment, "count")
         self.assertEqual(store.increment("count"), 2)
 
     def test_greenlets_share_a_store_that_was_made_before_gevent_patched_the_process(self) -> None:
