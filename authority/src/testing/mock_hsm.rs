@@ -131,7 +131,7 @@ impl MockToken {
             }
 
             HsmRequest::CreateSealKey { label } => {
-                self.seal_keys.insert(label.into(), random()?);
+                self.seal_keys.insert(label.to_string(), random()?);
                 bare(HsmReply::Done {})
             }
             HsmRequest::SealKeyExists { label } => bare(HsmReply::Exists {
@@ -157,7 +157,7 @@ impl MockToken {
                 {
                     Ok(opened) => bytes(opened),
                     Err(_) => Err(HsmError::DoesNotOpen {
-                        label: label.into(),
+                        label: label.to_string(),
                     }),
                 }
             }
@@ -192,7 +192,7 @@ impl MockToken {
                 bytes(find(&self.data, "data object", &label)?.as_slice())
             }
             HsmRequest::PutData { label } => {
-                self.data.insert(label.into(), body);
+                self.data.insert(label.to_string(), body);
                 bare(HsmReply::Done {})
             }
         }

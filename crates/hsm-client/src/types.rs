@@ -29,8 +29,7 @@ pub fn random<const N: usize>() -> Result<[u8; N], HsmError> {
 }
 
 /// The label (`CKA_LABEL`) of an object on the token: 1 to 64 characters of `a-z A-Z 0-9 . _ : -`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct KeyLabel(String);
 
 impl KeyLabel {
@@ -74,19 +73,7 @@ impl FromStr for KeyLabel {
     }
 }
 
-impl TryFrom<String> for KeyLabel {
-    type Error = HsmError;
-
-    fn try_from(label: String) -> Result<Self, HsmError> {
-        label.parse()
-    }
-}
-
-impl From<KeyLabel> for String {
-    fn from(label: KeyLabel) -> Self {
-        label.0
-    }
-}
+base::string_serde!(KeyLabel);
 
 impl fmt::Display for KeyLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

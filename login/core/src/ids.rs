@@ -108,8 +108,7 @@ impl PageEpoch {
 
 /// Who made an invitation. As text: `operator`, `mail`, `app:ID`, `app:ID:SUB:NAME`, or a device's identity.
 /// A member's `ID` ends in the suffix of its [`InvitationChannel`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InvitedBy {
     Operator,
     /// Somebody who typed the user's name on the page.
@@ -233,16 +232,4 @@ impl FromStr for InvitedBy {
     }
 }
 
-impl From<InvitedBy> for String {
-    fn from(invited_by: InvitedBy) -> Self {
-        invited_by.to_string()
-    }
-}
-
-impl TryFrom<String> for InvitedBy {
-    type Error = <Self as FromStr>::Err;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
+base::string_serde!(InvitedBy);

@@ -224,7 +224,7 @@ impl HsmRig {
     /// The labels of our keys on the token, sorted.
     pub(super) fn keys(&self) -> Vec<String> {
         let labels = self.client().list_keys("dta-").unwrap();
-        let mut keys = Vec::from_iter(labels.into_iter().map(String::from));
+        let mut keys = Vec::from_iter(labels.iter().map(ToString::to_string));
         keys.sort();
         keys
     }

@@ -3,14 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 use super::AddressError;
 
 /// A web origin (RFC 6454) as a browser sends it in `Origin`: `https://app.example`, with a port only if it is not 443.
 /// `http` is accepted for `localhost` alone. There are no wildcards.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WebOrigin(String);
 
 impl WebOrigin {
@@ -85,19 +82,7 @@ impl fmt::Display for WebOrigin {
     }
 }
 
-impl TryFrom<String> for WebOrigin {
-    type Error = AddressError;
-
-    fn try_from(text: String) -> Result<Self, AddressError> {
-        text.parse()
-    }
-}
-
-impl From<WebOrigin> for String {
-    fn from(origin: WebOrigin) -> String {
-        origin.0
-    }
-}
+base::string_serde!(WebOrigin);
 
 #[cfg(test)]
 mod tests {

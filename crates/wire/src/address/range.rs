@@ -5,13 +5,11 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::IpNet;
-use serde::{Deserialize, Serialize};
 
 use super::AddressError;
 
 /// An address range in CIDR notation, such as `192.0.2.0/24` or `2001:db8::/32`. Each range has one spelling.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct IpRange(IpNet);
 
 impl IpRange {
@@ -67,19 +65,7 @@ impl fmt::Display for IpRange {
     }
 }
 
-impl TryFrom<String> for IpRange {
-    type Error = AddressError;
-
-    fn try_from(text: String) -> Result<Self, AddressError> {
-        text.parse()
-    }
-}
-
-impl From<IpRange> for String {
-    fn from(range: IpRange) -> String {
-        range.to_string()
-    }
-}
+base::string_serde!(IpRange);
 
 #[cfg(test)]
 mod tests {

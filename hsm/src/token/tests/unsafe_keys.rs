@@ -214,7 +214,7 @@ fn no_data_object_takes_a_keys_label() {
         assert_eq!(
             refusal,
             HsmError::AlreadyExists {
-                label: label.into()
+                label: label.to_string()
             }
         );
     });
