@@ -1,13 +1,13 @@
 //! What the guided commands share: running a step, showing what the doctor finds, and starting services.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use base::error::{conflict, failed, refused};
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::entries;
-use cli_support::output::is_json;
+use cli_support::output::{self, AwaitedParty, is_json, print_json};
 use cli_support::step_log::{self, STEP_LOG_VARIABLE};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole};
@@ -66,8 +66,28 @@ impl DtaSubprocess {
         self.output().map(drop)
     }
 
+    /// Like [`Self::run`], for a command that may wait for people. With `--json`, its report of whom it waits for is
+    /// the result of this command too.
+    pub(crate) fn run_or_wait(self) -> Result {
+        if !is_json() {
+            return self.run();
+        }
+
+        let ran = self.arg("--json").spawn_and_wait()?;
+        if let Ok(report) = serde_json::from_slice::<serde_json::Value>(&ran.stdout)
+            && report.get("waiting_for").is_some()
+        {
+            print_json(&report)?;
+        }
+        stdout_if_succeeded(ran).map(drop)
+    }
+
     /// Reports the command line as a step, runs it, and returns its standard output.
-    pub(crate) fn output(mut self) -> Result<Vec<u8>> {
+    pub(crate) fn output(self) -> Result<Vec<u8>> {
+        stdout_if_succeeded(self.spawn_and_wait()?)
+    }
+
+    fn spawn_and_wait(mut self) -> Result<Output> {
         let arguments = self.0.get_args().map(|word| match word.to_string_lossy() {
             word if word.contains([' ', '\'']) => format!("\"{word}\""),
             word => word.into_owned(),
@@ -78,19 +98,7 @@ impl DtaSubprocess {
             self.0.arg("--non-interactive");
         }
         let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
-        let ran = ran.output().map_err(failed)?;
-
-        let exit = match ran.status.code() {
-            Some(0) => return Ok(ran.stdout),
-            Some(2) => ExitKind::Usage,
-            Some(3) => ExitKind::Sealed,
-            Some(4) => ExitKind::Refused,
-            Some(5) => ExitKind::Hsm,
-            Some(6) => ExitKind::Conflict,
-            Some(7) => ExitKind::AuditBlocked,
-            _ => ExitKind::Failed,
-        };
-        Err(step_failed(exit))
+        ran.output().map_err(failed)
     }
 
     /// Runs the command without showing anything. Returns whether it has succeeded, and its standard output.
@@ -98,6 +106,21 @@ impl DtaSubprocess {
         let ran = self.0.output().map_err(failed)?;
         Ok((ran.status.success(), ran.stdout))
     }
+}
+
+/// A step that has failed passes its exit code on.
+fn stdout_if_succeeded(ran: Output) -> Result<Vec<u8>> {
+    let exit = match ran.status.code() {
+        Some(0) => return Ok(ran.stdout),
+        Some(2) => ExitKind::Usage,
+        Some(3) => ExitKind::Sealed,
+        Some(4) => ExitKind::Refused,
+        Some(5) => ExitKind::Hsm,
+        Some(6) => ExitKind::Conflict,
+        Some(7) => ExitKind::AuditBlocked,
+        _ => ExitKind::Failed,
+    };
+    Err(step_failed(exit))
 }
 
 fn step_failed(exit: ExitKind) -> Error {
@@ -308,7 +331,7 @@ pub(crate) fn start_services(
         // They may have been started a moment ago.
         let sockets = entries(&instance.socket_dir(instance.kind().unwrap_or(InstanceKind::Dta)))?;
         if sockets.is_empty() {
-            return Err(conflict("the services are not running yet")
+            return Err(services_not_running(roles)
                 .remedy_is(format!("run `{how}`, and then the same command again")));
         }
     } else if !is_ready() {
@@ -326,8 +349,9 @@ pub(crate) fn start_services(
             let config = instance_of(role).config_file(role);
             terminal_io::print_line(&format!("  dta {role} --config {} &", config.display()));
         }
-        return Err(conflict("the services are not running yet")
-            .remedy_is("start them, and run the same command again"));
+        return Err(
+            services_not_running(roles).remedy_is("start them, and run the same command again")
+        );
     }
 
     if !wait_until(is_ready) {
@@ -338,6 +362,45 @@ pub(crate) fn start_services(
         return Err(failed("the services have started, but are not ready").remedy_is(remedy));
     }
     Ok(())
+}
+
+/// Whether [`start_services`] would enable or start any unit.
+pub(crate) fn needs_starting(
+    instance: &Instance,
+    units: &[&str],
+    roles: &[ServerRole],
+) -> Result<bool> {
+    if !instance.has_systemd() {
+        return Ok(false);
+    }
+
+    // Given several units, systemctl succeeds if any one of them passes.
+    let passes = |test: &str, unit: &str| {
+        let status = Command::new("systemctl")
+            .args([test, "--quiet", unit])
+            .status();
+        status.is_ok_and(|status| status.success())
+    };
+    let hsm_instance = instance.active_hsm_instance()?;
+    let mut services = roles.iter().map(|&role| match role {
+        ServerRole::Hsm => hsm_instance.unit(role),
+        _ => instance.unit(role),
+    });
+    Ok(!units
+        .iter()
+        .all(|unit| passes("is-enabled", unit) && passes("is-active", unit))
+        || !services.all(|unit| passes("is-active", &unit)))
+}
+
+fn services_not_running(roles: &[ServerRole]) -> Error {
+    let services = Vec::from_iter(roles.iter().map(ServerRole::to_string));
+    let details = serde_json::json!({ "services": services });
+    output::waiting(
+        AwaitedParty::Operators,
+        &[] as &[&str],
+        details,
+        "the services are not running yet",
+    )
 }
 
 pub(crate) fn systemctl(arguments: &[&str]) -> Result {

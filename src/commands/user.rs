@@ -497,7 +497,11 @@ fn set(
         },
     };
 
-    let after = verifier_args.call_and_print(&request, report::print_user)?;
+    let after: UserView = call_verifier(&config, &request)?;
+    // Confirming an address that the help desk gave changes only its source.
+    let is_changed = before.user != after.user
+        || before.address_source().is_some() != after.address_source().is_some();
+    output::print_with_changed(&after, is_changed, report::print_user)?;
     report::print_changes(&before, &after);
     warnings.warn();
     Ok(())

@@ -118,6 +118,21 @@ pub fn print<T: Serialize>(result: &T, for_people: impl FnOnce(&T)) -> Result {
     Ok(())
 }
 
+/// Like [`print()`], for an object that gains the member `changed`: whether the command has changed anything.
+pub fn print_with_changed<T: Serialize>(
+    result: &T,
+    changed: bool,
+    for_people: impl FnOnce(&T),
+) -> Result {
+    #[derive(Serialize)]
+    struct WithChanged<'a, T> {
+        #[serde(flatten)]
+        result: &'a T,
+        changed: bool,
+    }
+    print(&WithChanged { result, changed }, |_| for_people(result))
+}
+
 /// The first error in writing to standard output.
 static FAILURE: OnceLock<io::Error> = OnceLock::new();
 

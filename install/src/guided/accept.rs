@@ -50,7 +50,7 @@ pub struct CustomerAcceptArgs {
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Write the D-TA's answer to this file instead of standard output.
-    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Accept the request without asking, even if it changes the current registration.
     #[arg(long)]
@@ -119,6 +119,7 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         trial: is_trial,
     };
 
+    out.write(&answer.to_armour())?;
     if is_json() {
         return print_json(&serde_json::json!({
             "customer": report.name,
@@ -127,7 +128,6 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         }));
     }
 
-    out.write(&answer.to_armour())?;
     print_wrapped(
         "",
         "Send this answer to the login service's operator, and confirm its fingerprint with them by phone:",

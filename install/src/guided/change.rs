@@ -360,7 +360,7 @@ impl<'a> MembershipChange<'a> {
                 .with("--add", added)
                 .with("--remove", leaving)
                 .with("--server-share", [&self.config.server_share])
-                .run()
+                .run_or_wait()
         };
 
         split()?;
@@ -437,7 +437,7 @@ impl<'a> MembershipChange<'a> {
         self.ensure_off_site_backup()?;
         self.split_command("request split --finish --yes")?
             .non_interactive()
-            .run()
+            .run_or_wait()
     }
 
     fn print_summary(&self) -> Result {

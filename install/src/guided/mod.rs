@@ -98,7 +98,10 @@ impl<'a> ArmourOutput<'a> {
 
     fn write(&self, text: &str) -> Result {
         let Some(file) = self.file else {
-            print!("{text}");
+            // With `--json`, the result has the text as a member.
+            if !cli_support::output::is_json() {
+                print!("{text}");
+            }
             return Ok(());
         };
 

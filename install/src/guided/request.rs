@@ -52,7 +52,7 @@ pub struct LoginRequestArgs {
     #[arg(long, conflicts_with = "issuer")]
     new_keys: bool,
     /// Write the request to this file, and not to standard output.
-    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
     which: LoginSelector,
@@ -244,13 +244,13 @@ fn print_request(
     out: &ArmourOutput<'_>,
     next: &str,
 ) -> Result {
+    let text = request.to_armour();
+    out.write(&text)?;
     if is_json() {
-        let text = request.to_armour();
         let hash = request.hash();
         return print_json(&serde_json::json!({ "request": text, "sha256": hash }));
     }
 
-    out.write(&request.to_armour())?;
     print_wrapped(
         "",
         "Send this request to the operator of each D-TA, and confirm its fingerprint with them by phone:",

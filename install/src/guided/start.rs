@@ -1,11 +1,13 @@
 //! `dta login start`: from the D-TAs' answers to a running login with a console and its first administrator.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility};
-use base::{ExitKind, Result};
+use base::{ExitKind, Hash, Result};
 use cli_support::confirmation::{Question, confirm};
+use cli_support::instance_files::entries;
 use cli_support::output::{is_json, print_json};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
@@ -106,6 +108,8 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         recovery_key::ensure_absent_or_own(&instance, &usual_recovery_key(&instance))?;
     }
 
+    let config_before = hash_config_files(&instance)?;
+
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
     let is_pinned = instance.has_role(ServerRole::Verifier);
     let admin = match is_pinned {
@@ -159,14 +163,16 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         instance.unit(ServerRole::Console),
     ];
     let roles = InstanceKind::Login.roles();
-    steps::start_services(&instance, &[&units[0], &units[1]], &roles, || {
+    let units = [units[0].as_str(), &units[1]];
+    let starts_services = steps::needs_starting(&instance, &units, &roles)?;
+    steps::start_services(&instance, &units, &roles, || {
         steps::is_login_ready(&instance)
     })?;
 
-    if BackupStampFile::LastBackup
+    let needs_backup = BackupStampFile::LastBackup
         .age(&instance.backup_folder(InstanceKind::Login))
-        .is_none()
-    {
+        .is_none();
+    if needs_backup {
         backup::create_and_try_copy(&instance, InstanceKind::Login)?;
     }
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
@@ -179,7 +185,12 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     steps::print_step_log_location();
     backup::print_what_to_keep(&instance, InstanceKind::Login);
     steps::print_remaining_steps(&instance);
-    print_summary(&instance, &request.issuer, &first)?;
+
+    let changed = starts_services
+        || needs_backup
+        || matches!(first, FirstAdminOutcome::Invited { .. })
+        || hash_config_files(&instance)? != config_before;
+    print_summary(&instance, &request.issuer, &first, changed)?;
 
     match admin.filter(|_| matches!(first, FirstAdminOutcome::NobodyInvited)) {
         Some(name) => Err(conflict(
@@ -190,6 +201,18 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         ))),
         None => Ok(()),
     }
+}
+
+/// The hash of each file in the configuration's directory, where every step but the start of the services, the backup
+/// and the invitation leaves its result.
+fn hash_config_files(instance: &Instance) -> Result<BTreeMap<PathBuf, Hash>> {
+    let mut hashes = BTreeMap::new();
+    for path in entries(&instance.config_dir())? {
+        if let Ok(contents) = std::fs::read(&path) {
+            hashes.insert(path, base::sha256(&contents));
+        }
+    }
+    Ok(hashes)
 }
 
 /// Applies the flags to a login service that is already set up.
@@ -446,7 +469,12 @@ fn invite_first_admin(
     Ok(FirstAdminOutcome::Invited { name, url })
 }
 
-fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome) -> Result {
+fn print_summary(
+    instance: &Instance,
+    issuer: &Origin,
+    first: &FirstAdminOutcome,
+    changed: bool,
+) -> Result {
     let address = login_console::Config::read(&instance.config_file(ServerRole::Console))?.url;
     let issuer = issuer.as_str();
     let url = address.as_str();
@@ -458,7 +486,7 @@ fn print_summary(instance: &Instance, issuer: &Origin, first: &FirstAdminOutcome
             | FirstAdminOutcome::NobodyInvited => None,
         };
         return print_json(
-            &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
+            &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation, "changed": changed }),
         );
     }
 

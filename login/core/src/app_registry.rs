@@ -327,7 +327,11 @@ impl AppRegistry {
 
         let mistake = match (&old, &new, find(&self.apps, id)) {
             (_, Some(new), _) if id_of(new) != id => Some("its id cannot change"),
-            (None, Some(new), Some(other)) if other != new => Some("this id is already in use"),
+            (None, Some(new), Some(other)) if other != new => {
+                return Err(Error::Exists(format!(
+                    "application {id:?}: this id is already in use"
+                )));
+            }
             (Some(_), Some(_), None) => Some("it has just been removed"),
             _ => None,
         };

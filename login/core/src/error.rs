@@ -14,6 +14,9 @@ pub enum Error {
     /// A mistake in an operator's or a site's request.
     #[error("{0}")]
     Mistake(String),
+    /// The mistake of asking for a name or an id that is taken.
+    #[error("{0}")]
+    Exists(String),
     #[error("{name}: {0}", name = database_name(.0))]
     Database(sql::Error),
     /// Something else has changed a row, a value or a part of the schema.
@@ -53,14 +56,17 @@ impl Error {
     pub fn refusal(&self) -> LoginRefusal {
         match self {
             Self::Refused(refusal) => *refusal,
-            Self::OAuth(..) | Self::Mistake(_) => LoginRefusal::Malformed,
+            Self::OAuth(..) | Self::Mistake(_) | Self::Exists(_) => LoginRefusal::Malformed,
             _ => LoginRefusal::Unavailable,
         }
     }
 
     /// Whether the service is at fault, and not its caller.
     pub fn is_failure(&self) -> bool {
-        !matches!(self, Self::Refused(_) | Self::OAuth(..) | Self::Mistake(_))
+        !matches!(
+            self,
+            Self::Refused(_) | Self::OAuth(..) | Self::Mistake(_) | Self::Exists(_)
+        )
     }
 
     /// The gate's refusal of somebody outside an application's groups comes with an event. So the transaction commits all

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use base::error::{error_chain, failed, refused};
+use base::error::{conflict, error_chain, failed, refused};
 use base::files::{DraftFile, FileVisibility};
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
@@ -42,6 +42,8 @@ pub(super) struct EditConsent {
 pub(super) struct AppChangeResult {
     pub(super) issuer: Origin,
     pub(super) new: Option<RegisteredApp>,
+    /// Whether the file or the applications in force differ from before.
+    pub(super) has_effect: bool,
     /// The file has been changed even if this is an error, so a new secret must still be shown.
     pub(super) outcome: Result,
 }
@@ -113,7 +115,7 @@ pub(super) fn change(
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
 
-    let lock = lock_config_for_reload(verifier_args, consent.yes)?;
+    let (lock, applies_edits) = lock_config_for_reload(verifier_args, consent.yes)?;
     let mut config = verifier_args.config()?;
     let warnings = verifier_args.settings_warnings(None);
 
@@ -127,15 +129,11 @@ pub(super) fn change(
     new.iter().try_for_each(check_settings)?;
     let clash = |apps: &Vec<RegisteredApp>| new.as_ref()?.resource_conflict(apps);
     if let Some(clash) = [&current.apps, &config.app].into_iter().find_map(clash) {
-        return Err(refused(format!("application {id:?}: {clash}")));
+        return Err(conflict(format!("application {id:?}: {clash}")));
     }
 
-    let text = edit_app_table(
-        &base::text::read(&path).map_err(cannot)?,
-        &config.app,
-        id,
-        new.as_ref(),
-    )?;
+    let old_text = base::text::read(&path).map_err(cannot)?;
+    let text = edit_app_table(&old_text, &config.app, id, new.as_ref())?;
     if let Some(new) = &new
         && new.algorithm != old.clone().unwrap_or_default().algorithm
     {
@@ -146,7 +144,11 @@ pub(super) fn change(
     // access(2) would not do: it reports a missing permission first, and a pod's user lacks that too.
     let is_read_only = statvfs(&path).is_ok_and(|at| at.f_flag.contains(StatVfsMountFlags::RDONLY));
     let in_file = matches!(route, AppChangeRoute::File(_)) || !is_read_only;
+    let changes_file = in_file && text != old_text.as_str();
+    let has_effect =
+        changes_file || applies_edits || serde_json::json!(old) != serde_json::json!(new);
     match in_file {
+        true if !changes_file => {}
         true => replace(&path, &text)?,
         false => eprintln!(
             "note: {} is read-only, so only the database has this change",
@@ -212,6 +214,7 @@ pub(super) fn change(
     Ok(AppChangeResult {
         issuer: config.issuer,
         new,
+        has_effect,
         outcome,
     })
 }
@@ -270,8 +273,9 @@ pub(super) fn confirm_differences(
 }
 
 /// [`lock_config`] for a command that reloads the verifier. A reload also applies edits of the file that the operator has
-/// not named, so those are shown first. The lock is released while a question is open.
-fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<File> {
+/// not named, so those are shown first. The lock is released while a question is open. Also returns whether
+/// there are such edits.
+fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<(File, bool)> {
     let mut agreed = None;
     loop {
         let lock = lock_config(verifier_args)?;
@@ -286,7 +290,7 @@ fn lock_config_for_reload(verifier_args: &VerifierArgs, yes: bool) -> Result<Fil
                 confirm_differences(&edits.differences, Question::ApplyEdits, yes)?;
                 agreed = Some(edits.seen);
             }
-            _ => return Ok(lock),
+            _ => return Ok((lock, agreed.is_some())),
         }
     }
 }

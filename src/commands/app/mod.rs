@@ -6,7 +6,7 @@ mod example_app;
 
 use std::path::PathBuf;
 
-use base::error::refused;
+use base::error::{conflict, refused};
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
 use cli_support::output;
@@ -280,7 +280,9 @@ pub(crate) fn run_app(
             let changed = change(&verifier_args, &id, consent, |old| {
                 Ok(Some(terms.apply_to(require_app(old, &id)?)))
             })?;
-            output::print(&changed.new, |new| new.iter().for_each(print_app))?;
+            output::print_with_changed(&changed.new, changed.has_effect, |new| {
+                new.iter().for_each(print_app)
+            })?;
             changed.outcome
         }
         AppSubcommand::List => {
@@ -355,9 +357,10 @@ fn add(verifier_args: &VerifierArgs, args: AppAddArgs) -> Result {
     }
 
     let changed = change(verifier_args, &app.id, args.consent, |old| match old {
-        Some(RegisteredApp { id, .. }) => Err(refused(format!(
+        Some(RegisteredApp { id, .. }) => Err(conflict(format!(
             "application {id:?}: this id is already in use"
-        ))),
+        ))
+        .remedy_is("choose another id, or change this application with `dta app set`")),
         None => Ok(Some(app.clone())),
     })?;
     print_credentials(changed, &app.id, secret.as_ref())

@@ -1,5 +1,7 @@
 //! Printing and writing what was issued.
 
+use std::path::Path;
+
 use base::Result;
 use base::files::{self, FileVisibility};
 use cli_support::output::{self, is_json};
@@ -35,13 +37,18 @@ pub(super) fn print_or_write(output_args: &ShareOutputArgs, formatted: &Formatte
     };
     if let Some(path) = &output_args.out {
         files::create(path, bare.as_bytes(), FileVisibility::Secret)?;
-        output::print(&json!({ "written": path.to_string_lossy() }), |_| {
-            println!("written: {}", path.display())
-        })?;
+        print_written(path)?;
     } else if is_json() || output_args.raw {
         print!("{}", bare.as_str());
     } else {
         print!("{}", formatted.human.as_str());
     }
     Ok(())
+}
+
+/// Names the file that holds the result.
+pub(super) fn print_written(path: &Path) -> Result {
+    output::print(&json!({ "written": path.to_string_lossy() }), |_| {
+        println!("written: {}", path.display())
+    })
 }

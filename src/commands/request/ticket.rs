@@ -63,7 +63,7 @@ pub(crate) struct TicketArgs {
           value_parser = clap::value_parser!(u64).range(1..=MAX_LIFETIME_SECONDS))]
     seconds: u64,
     /// Write the tickets to this new file (mode 0600), one per line.
-    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
         .tickets(&request, args.target.source())
         .map_err(failure::client)?;
 
-    if is_json() {
+    if is_json() && args.out.is_none() {
         let each = tickets
             .iter()
             .map(|(dta, ticket)| serde_json::json!({ "dta": dta, "ticket": ticket }));
@@ -97,7 +97,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     match &args.out {
         Some(path) => {
             files::create(path, lines.as_bytes(), FileVisibility::Secret)?;
-            println!("written: {}", path.display());
+            super::output::print_written(path)?;
         }
         None => print!("{lines}"),
     }

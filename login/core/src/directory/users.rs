@@ -218,11 +218,11 @@ impl LoginContext<'_> {
     pub fn add_user(&self, person: &UserUpdate) -> Result<User> {
         self.atomically(|| match self.find_and_lock_user(&person.name)? {
             None => self.save_user(person),
-            Some(user) if user.is_disabled() => Err(Error::Mistake(format!(
+            Some(user) if user.is_disabled() => Err(Error::Exists(format!(
                 "{} already exists, and is disabled; to give the name to somebody else, first run `dta user remove` or `dta user rename`",
                 user.name
             ))),
-            Some(user) => Err(Error::Mistake(format!(
+            Some(user) => Err(Error::Exists(format!(
                 "{} already exists; use `dta user invite` for a new invitation",
                 user.name
             ))),
@@ -280,7 +280,7 @@ impl LoginContext<'_> {
                 .find_user(&person.name)?
                 .filter(|other| other.id != user)
             {
-                return Err(Error::Mistake(format!(
+                return Err(Error::Exists(format!(
                     "{} already exists; rename or remove that user first",
                     other.name
                 )));

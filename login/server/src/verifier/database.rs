@@ -216,6 +216,7 @@ fn with_apps<T>(
 
     run().map_err(|error| match error {
         Error::Mistake(text) => base::error::refused(text),
+        Error::Exists(text) => base::error::conflict(text),
         other => add_remedy(other),
     })
 }

@@ -136,7 +136,7 @@ pub(super) async fn answer(
             }
             Error::Refused(LoginRefusal::StaleRequest) => (NEEDS_PIN_STATUS, String::new()),
             Error::Refused(refusal) if refusal.status() < 500 => (401, refusal.to_string()),
-            Error::Mistake(text) => (409, text),
+            Error::Mistake(text) | Error::Exists(text) => (409, text),
             other => (500, other.to_string()),
         })
 }

@@ -269,12 +269,19 @@ fn operator_reply(answer: login::Result<LoginOperatorResponse>) -> http::Respons
         }
         Ok(value) => json_reply(200, &value),
         Err(error) => {
-            let status = if matches!(error, Error::Mistake(_)) {
+            let status = if matches!(error, Error::Mistake(_) | Error::Exists(_)) {
                 409
             } else {
                 500
             };
-            reply(status, "text/plain", error.to_string().into(), None)
+            let mut response = reply(status, "text/plain", error.to_string().into(), None);
+            if matches!(error, Error::Exists(_)) {
+                let value = http::HeaderValue::from_static("true");
+                response
+                    .headers_mut()
+                    .insert(operator_client::EXISTS_HEADER, value);
+            }
+            response
         }
     };
     whole.map(Either::Left)

@@ -264,7 +264,9 @@ fn radius(call: &ForwardedPortalRequest, form: &FormParams) -> Result<BufferedRe
 fn error_reply(error: &Error) -> BufferedResponse {
     let (kind, description) = match error {
         Error::OAuth(kind, description) => (*kind, *description),
-        Error::Mistake(description) => (OAuthErrorCode::InvalidRequest, description.as_str()),
+        Error::Mistake(description) | Error::Exists(description) => {
+            (OAuthErrorCode::InvalidRequest, description.as_str())
+        }
         _ => (OAuthErrorCode::TemporarilyUnavailable, "try again later"),
     };
 

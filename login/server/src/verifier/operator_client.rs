@@ -30,6 +30,9 @@ pub fn call_verifier<T: DeserializeOwned>(
     call(&config.operator_socket, operator_request)
 }
 
+/// Marks a refusal whose cause is a name or an id that is taken.
+pub(super) const EXISTS_HEADER: &str = "dta-exists";
+
 /// Refuses a verifier that is too old for this command, before that verifier gets any request with an effect.
 fn ensure_supported(socket: &Path) -> Result {
     let is_unknown = |error: &Error| error.to_string() == UNKNOWN_REQUEST;
@@ -157,10 +160,10 @@ async fn receive(
     }
 
     if head.status != 200 {
-        let exit = if head.status == 409 {
-            ExitKind::Refused
-        } else {
-            ExitKind::Failed
+        let exit = match head.status.as_u16() {
+            409 if head.headers.contains_key(EXISTS_HEADER) => ExitKind::Conflict,
+            409 => ExitKind::Refused,
+            _ => ExitKind::Failed,
         };
         let text = body.collect().await.map_err(io::Error::other)?.to_bytes();
         return Ok(Err(Error::new(

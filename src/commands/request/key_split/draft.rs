@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::Result;
-use base::error::{ErrorContext, failed, refused, usage};
+use base::error::{ErrorContext, conflict, failed, refused, usage};
 use cli_support::terminal_io::{self, RequiredInput};
 use client::config::KeyPin;
 use client::key_split::{MIN_THRESHOLD, SplitPlan, key_in_use};
@@ -86,7 +86,7 @@ impl SplitDraft {
                 .any(|(other, _)| id_of(other) == id_of(section))
             {
                 return Err(
-                    usage(format!("D-TA {} is a member already", name_of(section))).remedy_is(
+                    conflict(format!("D-TA {} is a member already", name_of(section))).remedy_is(
                         "if the last key split added this D-TA, continue with `dta request split --finish`",
                     ),
                 );

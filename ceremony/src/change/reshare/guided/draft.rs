@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
-use base::error::usage;
+use base::error::{conflict, usage};
 use base::plural::pluralise;
 use cli_support::operator_client::OperatorSocketArgs;
 use operator_protocol::holder::HolderPublicKeys;
@@ -187,7 +187,7 @@ impl HolderChangeArgs {
                 );
             }
             if staying.iter().any(|holder| holder.name == *name) {
-                return Err(usage(format!("{name} is a holder already")).remedy_is(format!(
+                return Err(conflict(format!("{name} is a holder already")).remedy_is(format!(
                     "to give {name} a new key, also pass --remove \"{name}\". Another person needs a key with another name"
                 )));
             }
