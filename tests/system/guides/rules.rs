@@ -60,13 +60,13 @@ fn only_the_contents_and_the_pages_that_a_forge_looks_for_lie_loose() {
 
 #[test]
 fn the_guide_names_only_the_release_from_which_a_system_upgrades() {
-    let releases = pages_in("releases");
+    let changelog = read_guide("../CHANGELOG.md");
     let mut named = std::collections::BTreeSet::new();
     for page in pages_in("guide") {
         let text = read_guide(&page);
         let numbers = text.split(|c: char| !c.is_ascii_digit() && c != '.');
         for number in numbers.map(|number| number.trim_matches('.')) {
-            if releases.contains(&format!("releases/{number}.md")) {
+            if number.matches('.').count() == 2 && changelog.contains(number) {
                 named.insert(format!("{page} names {number}"));
             }
         }

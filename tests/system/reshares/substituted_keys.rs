@@ -300,7 +300,7 @@ fn the_advisory_finds_a_theft_that_a_later_reshare_has_hidden() {
         "sed -i s/$(member own/dave recipient)/$(member dave recipient)/ checker/plan-2.toml",
     )
     .ok();
-    assert_contains(dta.sh(&advisory("#### 1.")).failed(4), "plan");
+    assert_contains(dta.sh(&advisory("## 1.")).failed(4), "plan");
 }
 
 #[test]
@@ -341,9 +341,9 @@ fn reshare_again_and_drill(dta: &Dta) -> String {
     shown
 }
 
-/// The commands of one step on the release's page.
+/// The commands of one step of the manual's check.
 fn advisory(heading: &str) -> String {
-    let page = read_guide("releases/0.7.0.md");
+    let page = read_guide("reference/ceremonies/substituted-keys.md");
     let (_, rest) = page.split_once(heading).unwrap();
     format!(
         "cd checker\n{}",
@@ -355,11 +355,11 @@ fn advisory(heading: &str) -> String {
 fn follow_the_advisory(dta: &Dta, drill: &str) -> Vec<String> {
     dta.sh("mkdir -p checker/people; cp plan*.toml {out,2,3}/*.json checker; cp *.pub holders/*.pub checker/people").ok();
 
-    let verified = dta.sh(&advisory("#### 1.")).ok();
+    let verified = dta.sh(&advisory("## 1.")).ok();
     let (_, manifest) = drill.split_once(" manifest ").unwrap();
     assert_contains(verified, &manifest[..64]);
 
-    let printed = dta.sh(&advisory("#### 2.")).ok();
+    let printed = dta.sh(&advisory("## 2.")).ok();
     let (people, plans) = printed.split_once("no mistakes").unwrap();
     let lines = Vec::from_iter(plans.lines());
 
