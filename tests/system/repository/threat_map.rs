@@ -18,15 +18,21 @@ fn read(file: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(file)).unwrap_or_default()
 }
 
-/// The cells of each row of the table under a heading.
+/// The cells of each row of the tables under a heading.
 fn rows<'a>(page: &'a str, heading: &str) -> Vec<Vec<&'a str>> {
     let (_, rest) = page
         .split_once(&format!("\n## {heading}\n"))
         .expect(heading);
-    let section = rest.lines().take_while(|line| !line.starts_with("## "));
-    let table = section.filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'));
+    let section = rest.split("\n## ").next().unwrap();
     let cells = |row: &'a str| row.split('|').map(str::trim).collect();
-    table.skip(2).map(cells).collect()
+    section
+        .split("\n### ")
+        .flat_map(|part| {
+            let table = part.lines();
+            let table = table.filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'));
+            table.skip(2).map(cells)
+        })
+        .collect()
 }
 
 /// The tests in a source file that the gate runs: those that are neither ignored nor compiled under a condition.
