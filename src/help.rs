@@ -5,7 +5,7 @@
 use cli_support::terminal_io;
 
 /// What `dta --help` lists: a heading for each kind of reader, and one line for each command.
-const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
+pub(crate) const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "If you are new here",
         &[(

@@ -29,11 +29,12 @@ commands write these files for you. The specification describes [`customer.toml`
 fn the_reference_has_every_command_as_its_help_describes_it() {
     let program = help::with_formatted_help(Cli::command());
 
-    let mut page = format!("{COMMANDS}\n| command | what it does |\n|---|---|\n");
-    for command in visible(&program) {
-        let name = command.get_name();
-        let about = cell(&command.get_about().unwrap().to_string());
-        page += &format!("| [`dta {name}`](#dta-{name}) | {about} |\n");
+    let mut page = format!("{COMMANDS}\n");
+    for (heading, commands) in help::COMMAND_GROUPS {
+        let links = commands
+            .iter()
+            .map(|(name, _)| format!("[`{name}`](#dta-{name})"));
+        page += &format!("- {heading}: {}\n", Vec::from_iter(links).join(", "));
     }
 
     let shared = shared_rows(&program);

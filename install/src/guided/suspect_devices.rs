@@ -92,7 +92,7 @@ impl<'a> BreakInCleanup<'a> {
         print_wrapped(
             "Next: ",
             "once the keys are changed, undo what the attacker has granted, give the applications new secrets, and \
-             invite those users again (docs/guide/login/break-in.md, from step 3).",
+             invite those users again (docs/guide/login/break-in.md, from step 5).",
         );
         Ok(())
     }

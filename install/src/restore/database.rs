@@ -148,7 +148,7 @@ fn print_summary(restored: &LoginRestoreReport) {
         note(
             "If the login service's keys were rotated since this backup, devices that were revoked before that \
              change can sign in again. Revoke them, and check that the old customer is suspended \
-             (docs/guide/operations/restore.md).",
+             (docs/guide/operations/restore-login.md).",
         );
     }
 

@@ -250,7 +250,7 @@ impl InstanceRestore<'_> {
                 .to_owned(),
             "any key rotation since the backup. The old keys are restored, even if they were stolen. Devices that \
              were revoked under the new keys are restored too. In that case restore a later backup, or see \
-             docs/guide/operations/restore.md"
+             docs/guide/operations/restore-login.md"
                 .to_owned(),
             settings,
         ]);

@@ -109,6 +109,14 @@ dta answer hsm-request.txt --purpose hsm-remove --plan remove.toml --holder-key 
 dta hsm remove --submit erin-hsm.txt
 follow 'reference/ceremonies/hsms.md#With holders elsewhere' 2 3
 
+follow 'reference/by-hand/dta.md#A reshare with your own plan' 1
+rm -f ./*.approval
+approve own.toml
+enter alice dave erin
+bring east-reshare-3 unlock alice dave
+room+=($(fingerprints))
+follow 'reference/by-hand/dta.md#A reshare with your own plan' 2
+
 # --- With a recovery quorum ---------------------------------------------------------------------------
 
 new_machine domain

@@ -7,11 +7,11 @@ use crate::common::{pki, write_private};
 /// A page, without the sections that `ceremony.sh`, `logins::machines` or `logins::third_party` runs.
 fn part_for_one_machine(page: &str) -> String {
     let mut text = read_guide(page);
-    if let Some(start) = text.find("### Only the database") {
+    if let Some(start) = text.find("## Only the database") {
         text = text.split_off(start);
     }
     for heading in [
-        "### After a login service's restore",
+        "## After a login service's restore",
         "### On PostgreSQL",
         "## Applications in the database and in files",
         "## Password forms and LDAP",
@@ -44,7 +44,7 @@ fn every_command_of_the_logins_guides_works() {
     }
     let guides = [
         "guide/login/running.md",
-        "guide/operations/restore.md",
+        "guide/operations/restore-login.md",
         "guide/login/new-key.md",
         "reference/login/security.md",
         "guide/login/break-in.md",

@@ -12,7 +12,6 @@ blocks() {
     inside { print FILENAME "#" heading " " number "\t" $0; next }
     /^#+ / { heading = $0; sub(/^#+ /, "", heading); number = 0 }
     FILENAME ~ /troubleshooting/ && heading != "First steps" { next } # operations.rs runs the rest.
-    heading == "Only the database" { next } # login.rs runs this.
     /^ *```sh$/ { inside = 1; number++ }' \
     {guide,reference}/ceremonies/*.md guide/dta/install.md \
     guide/operations/restore.md reference/operations/troubleshooting.md reference/by-hand/dta.md)
@@ -93,7 +92,7 @@ dta() {
     # The tests' keys are cheap. Hans gets one at full strength, which a founding, a drill and a recovery open.
     "holder new hans") typed=(--passphrase-file passphrase); env -u DTA_TEST_CHEAP_KEYS dta "$@" "${typed[@]}"; return ;;
     "holder new "*) typed=(--passphrase-file passphrase) ;;
-    "ceremony run "* | "ceremony recover "* | "ceremony drill --domain" | "hsm add add.toml" | \
+    "ceremony run "* | "ceremony recover "* | "ceremony drill --domain" | "hsm add add.toml" | "ceremony reshare own.toml" | \
       "ceremony admin reset-pin" | "ceremony admin renew") typed=("${room[@]}") ;;
     "reshare "*) typed=(--yes "${room[@]}") ;;
   esac

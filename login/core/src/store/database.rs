@@ -393,7 +393,7 @@ impl LoginStore<'_> {
             what: "neither the signing key nor any key of `id_token_keys` decrypts this database's MAC key".to_owned(),
             remedy: "if you have replaced the keys by hand, restore one of the old keys. Never restore a key that was \
                 stolen or that `dta login change` has replaced. Otherwise restore a later backup, or run `dta restore \
-                FILE --unverified` on a copy that nobody can have changed (docs/guide/operations/restore.md)",
+                FILE --unverified` on a copy that nobody can have changed (docs/guide/operations/restore-login.md)",
         })
     }
 
