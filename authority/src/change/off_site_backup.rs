@@ -31,6 +31,8 @@ enum OffSiteCopy {
     Never,
     /// The copy lacks the last change, or its stamp cannot be read.
     Outdated,
+    /// The copy has the last change, but its older files were not read back with it.
+    Incremental,
     Current {
         age: Duration,
     },
@@ -52,7 +54,10 @@ impl OffSiteCopy {
             stamp.age(&folder),
         ) {
             (Some(copied), Ok(live), Some(age)) if copied.fingerprint == live => {
-                Self::Current { age }
+                match copied.incremental {
+                    true => Self::Incremental,
+                    false => Self::Current { age },
+                }
             }
             _ => Self::Outdated,
         }
@@ -112,6 +117,7 @@ impl Controller {
             }
             OffSiteCopy::Never => "this D-TA has no off-site backup",
             OffSiteCopy::Outdated => "the off-site backup does not include the latest change",
+            OffSiteCopy::Incremental => "the last copy has verified only what was new",
             OffSiteCopy::Current { .. } => {
                 "the last copy is too old to show that the off-site backup works"
             }

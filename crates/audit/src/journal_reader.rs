@@ -4,7 +4,7 @@
 
 use std::fs::{File, Metadata};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 
 use crate::entry::{self, EntryFormatError, EntryHeader};
@@ -306,6 +306,39 @@ impl JournalReader {
         Ok(())
     }
 
+    /// Like [`JournalReader::skip_to`], but searches from the end, so its cost depends only on the entries after
+    /// `index`. It believes the index in a record, so it is only for a journal that was verified before.
+    pub fn skip_from_end(&mut self, index: u64) -> Result<(), JournalReadError> {
+        let mut distance = 4_096;
+        while distance < self.length - self.offset {
+            if let Some((found, offset)) = self.first_record_from(self.length - distance)?
+                && found <= index
+            {
+                self.seek_to(found, offset, self.last)?;
+                break;
+            }
+            distance *= 2;
+        }
+        self.skip_to(index)
+    }
+
+    /// The index and the offset of the first whole record at or after byte `start`. No entry can pass for a record,
+    /// because JSON has no zero bytes.
+    fn first_record_from(&self, start: u64) -> io::Result<Option<(u64, u64)>> {
+        const TWO_RECORDS: u64 = 2 * (RECORD_HEADER_LEN + MAX_ENTRY_BYTES) as u64;
+        let mut window = vec![0; (self.length - start).min(TWO_RECORDS) as usize];
+        self.file.get_ref().read_exact_at(&mut window, start)?;
+
+        Ok((0..window.len()).find_map(|at| {
+            let offset = start + at as u64;
+            let (head, rest) = window[at..].split_first_chunk()?;
+            let head = RecordHeader::parse(head, offset).ok()?;
+            let bytes = rest.get(..head.length)?;
+            head.check(bytes).ok()?;
+            Some((entry::decode(bytes).ok()?.index, offset))
+        }))
+    }
+
     /// Fills the block with the next records, checking only their lengths. The block stays empty at the end or before
     /// an incomplete record; [`JournalReader::read_next`] reports which.
     pub fn fill(&mut self, block: &mut RecordBlock) -> Result<(), io::Error> {
@@ -333,8 +366,8 @@ impl JournalReader {
         Ok(())
     }
 
-    /// Moves back to a record that [`JournalReader::fill`] has passed, or stays in place. `last` is the time of the
-    /// preceding entry.
+    /// Moves to a record whose place is known, such as one that [`JournalReader::fill`] has passed. `last` is the time
+    /// of the preceding entry.
     pub fn seek_to(&mut self, index: u64, offset: u64, last: Timestamp) -> io::Result<()> {
         (self.index, self.offset, self.last) = (index, offset, last);
         self.file.seek(SeekFrom::Start(offset)).map(|_| ())

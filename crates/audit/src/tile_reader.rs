@@ -90,18 +90,25 @@ impl TileReader {
 
     /// Compares the tiles with a tree of this reader's size.
     pub fn check(&mut self, tree: &MerkleTree) -> Result<(), TileError> {
-        let mut at = 0;
-        for peak in tree.peaks() {
-            let height = (self.size - at).ilog2();
-            if self.node(height, at >> height)? != *peak {
-                return Err(TileError::Differ {
-                    directory: self.directory.clone(),
-                    size: self.size,
-                });
-            }
-            at += 1 << height;
+        if self.tree()? != *tree {
+            return Err(TileError::Differ {
+                directory: self.directory.clone(),
+                size: self.size,
+            });
         }
         Ok(())
+    }
+
+    /// The tree of this reader's size, as the tiles have it.
+    pub fn tree(&mut self) -> Result<MerkleTree, TileError> {
+        let mut peaks = Vec::new();
+        let mut at = 0;
+        while at < self.size {
+            let height = (self.size - at).ilog2();
+            peaks.push(self.node(height, at >> height)?);
+            at += 1 << height;
+        }
+        Ok(MerkleTree::resume(self.size, peaks).expect("one peak for each set bit of the size"))
     }
 
     /// The leaf hash of an entry.
@@ -155,20 +162,28 @@ impl TileReader {
 
     /// Reads an entry from its bundle and checks it against its hash in the tree.
     pub fn entry(&mut self, index: u64) -> Result<Vec<u8>, TileError> {
-        let tile = self.tile(TileContent::Entries, index / TILE_WIDTH);
-        let TileFile { path, bytes, .. } = self.file(tile)?;
-        let damaged = || TileError::Damaged { path: path.clone() };
-        let at = usize::try_from(index % TILE_WIDTH).expect("a bundle has 256 entries");
-        let entry = bundle_entries(&bytes)
-            .nth(at)
-            .flatten()
-            .ok_or_else(damaged)?;
+        Ok(self.entries(index..index + 1)?.remove(0))
+    }
 
-        let leaf = self.root(index, index + 1)?;
-        match leaf_hash(entry) == leaf {
-            true => Ok(entry.to_vec()),
-            false => Err(TileError::Entry { index, path }),
+    /// Like [`TileReader::entry`], for entries of one bundle, which it reads once.
+    pub(crate) fn entries(&mut self, range: Range<u64>) -> Result<Vec<Vec<u8>>, TileError> {
+        if range.is_empty() {
+            return Ok(Vec::new());
         }
+        let (path, bytes) = self.bundle(range.start)?;
+        let mut stored = bundle_entries(&bytes).skip((range.start % TILE_WIDTH) as usize);
+
+        let mut entries = Vec::new();
+        for index in range {
+            let Some(Some(entry)) = stored.next() else {
+                return Err(TileError::Damaged { path });
+            };
+            if leaf_hash(entry) != self.root(index, index + 1)? {
+                return Err(TileError::Entry { index, path });
+            }
+            entries.push(entry.to_vec());
+        }
+        Ok(entries)
     }
 
     /// The file of the bundle that holds an entry, and its unchecked bytes.

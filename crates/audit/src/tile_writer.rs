@@ -52,7 +52,7 @@ impl TileWriter {
     }
 
     /// Resumes after the entries of `before`, whose tiles must exist. Checks their right edge against that tree.
-    pub(crate) fn resume(directory: &Path, before: &MerkleTree) -> Result<Self, TileError> {
+    pub fn resume(directory: &Path, before: &MerkleTree) -> Result<Self, TileError> {
         let mut writer = Self::new(directory);
         let mut reader = TileReader::new(directory, before.size());
         reader.check(before)?;
@@ -67,12 +67,18 @@ impl TileWriter {
         }
 
         let first = before.size() / TILE_WIDTH * TILE_WIDTH;
-        for index in first..before.size() {
-            writer.push_to_bundle(&reader.entry(index)?);
+        for entry in reader.entries(first..before.size())? {
+            writer.push_to_bundle(&entry);
         }
 
         writer.size = before.size();
         Ok(writer)
+    }
+
+    /// Writes all further tiles below another directory.
+    pub fn writing_to(mut self, directory: &Path) -> Self {
+        directory.clone_into(&mut self.directory);
+        self
     }
 
     /// How many entries the tiles cover.

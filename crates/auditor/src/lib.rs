@@ -10,6 +10,7 @@ mod locate_tampering;
 mod log_copy;
 mod log_key_file;
 mod mirror;
+mod mirror_extension;
 mod plausibility;
 mod proof;
 pub mod report;
@@ -25,6 +26,7 @@ pub use filter::{EntryFilter, EntryOutcome, UnknownOutcomeError, named_holders};
 pub use log_copy::{anchored_checkpoint, copy_log};
 pub use log_key_file::{LogKeyFile, LogKeyFileError, MAX_LOG_KEY_FILE_LEN};
 pub use mirror::{MirrorOutcome, mirror};
+pub use mirror_extension::{JournalTail, MirrorExtension};
 pub use plausibility::ImpossibleEntry;
 pub use proof::{
     BuildProofError, ConsistencyProof, InclusionProof, InvalidProofError, MAX_PROOF_BYTES,

@@ -104,7 +104,7 @@ impl BackupSet {
     }
 
     /// The time in the set's name, in Unix seconds.
-    fn time(&self) -> Option<u64> {
+    pub(super) fn time(&self) -> Option<u64> {
         let dated = self.stem.file_name()?.to_str()?.strip_prefix(PREFIX)?;
         let (hour, rest) = dated.split_at_checked("2027-03-02T09".len())?;
         let (minute, second) = rest.split_at_checked(2)?;

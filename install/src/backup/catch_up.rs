@@ -18,7 +18,9 @@ use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
-use super::{add_set, create, find_instance_with_folder, is_current, off_site, program_flaw};
+use super::{
+    BackupScope, add_set, create, find_instance_with_folder, is_current, off_site, program_flaw,
+};
 use crate::restore::is_restore_using_folder;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
@@ -45,7 +47,12 @@ pub(super) fn after_command() {
     }
 
     terminal_io::redirect_to_stderr();
-    if let Err(error) = back_up_change(&instance) {
+    // The key will be destroyed on the strength of this backup.
+    let scope = match live.has_retired_key {
+        true => BackupScope::Full,
+        false => BackupScope::Incremental,
+    };
+    if let Err(error) = back_up_change(&instance, scope) {
         print_wrapped(
             "warning: ",
             &format!("the last change is not backed up: {}", error_chain(&error)),
@@ -107,7 +114,7 @@ pub fn back_up_off_site(instance: &Instance) -> Result<OffSiteCopier> {
         FolderAccess::Allowed
             if off_site::is_set_up(instance, kind) && !is_current(instance, kind) =>
         {
-            drop(add_set(instance, kind)?)
+            drop(add_set(instance, kind, BackupScope::Full)?)
         }
         _ => {}
     }
@@ -123,7 +130,7 @@ pub(super) fn release_seal_keys(instance: &Instance) {
     let _ = OperatorSocketArgs::from_path(instance.operator_socket()).call::<StatusReport>(op);
 }
 
-fn back_up_change(instance: &Instance) -> Result {
+fn back_up_change(instance: &Instance, scope: BackupScope) -> Result {
     match FolderAccess::of(instance) {
         FolderAccess::Allowed => {}
         FolderAccess::ByTimer(timer) => {
@@ -142,7 +149,7 @@ fn back_up_change(instance: &Instance) -> Result {
         }
     }
 
-    add_set(instance, InstanceKind::Dta)?;
+    add_set(instance, InstanceKind::Dta, scope)?;
 
     let is_copying = off_site::unit(instance)
         .is_some_and(|unit| geteuid().is_root() && start_unit(&unit).is_ok());

@@ -16,6 +16,7 @@ use rustix::fs::{major, statfs};
 use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN};
 
 use super::backup_set::file_timestamp;
+use super::increment::Increment;
 use super::mirror::{Mirror, damaged_error, hash_from_disk, read_error};
 use super::off_site::{FolderVersion, is_rolled_back, lock, stamped_name};
 use super::watchdog::{Progress, STALL_TIMEOUT, watch};
@@ -99,7 +100,7 @@ impl Destination {
         })
     }
 
-    /// Copies the folder, and reads every file back. Returns the stamp of the backup that was copied.
+    /// Copies the folder, and reads it back. Returns the stamp that records the copy.
     pub(super) fn copy(&self) -> Result<Option<BackupStamp>> {
         // Two copies would share the staging directory. The folder's own lock would keep backups out.
         let _lock = lock(&self.instance.config_dir())?;
@@ -144,6 +145,7 @@ impl Destination {
                     folder: &this.folder(),
                     copy: &copy,
                     progress,
+                    increment: None,
                 };
                 work(&this, &mirror)
             })
@@ -156,16 +158,35 @@ impl Destination {
             folder, progress, ..
         } = *mirror;
 
+        let mut may_be_incremental = true;
         let copied = loop {
             let version = FolderVersion::read(folder, Some(progress))?;
+            let increment = version.stamp.as_ref().filter(|_| may_be_incremental);
+            let increment =
+                increment.and_then(|stamp| Increment::find(folder, mirror.copy, stamp, progress));
+            let incremental = increment.is_some();
+            let mirror = Mirror {
+                increment: increment.as_ref(),
+                ..*mirror
+            };
+
             // A folder that is empty or damaged must not replace a good copy.
             let staged = ensure_has_backup(folder, version.stamp.as_ref(), progress)
                 .and_then(|()| mirror.stage());
+            if FolderVersion::read(folder, Some(progress))? != version {
+                continue;
+            }
 
-            if FolderVersion::read(folder, Some(progress))? == version {
-                let committed =
-                    staged.and_then(|it| mirror.commit(&it, &self.replaced_dir(mirror.copy)));
-                break committed.map(|()| version.stamp);
+            match staged.and_then(|it| mirror.commit(&it, &self.replaced_dir(mirror.copy))) {
+                // Some file systems cannot append to a file.
+                Err(_) if incremental => may_be_incremental = false,
+                Err(error) => break Err(error),
+                Ok(()) => {
+                    break Ok(version.stamp.map(|stamp| BackupStamp {
+                        incremental,
+                        ..stamp
+                    }));
+                }
             }
         };
 

@@ -29,6 +29,8 @@ pub(crate) struct LiveStateSummary {
     pub(crate) is_sealed: bool,
     /// An operator who may not start a copy is waiting for one.
     pub(crate) awaits_copy: bool,
+    /// A seal key is pending destruction.
+    pub(crate) has_retired_key: bool,
 }
 
 impl LiveStateSummary {
@@ -47,6 +49,7 @@ impl LiveStateSummary {
         Some(Self {
             state_digest: status.fingerprint,
             awaits_copy: status.awaits_off_site_backup,
+            has_retired_key: !status.owed.is_empty(),
             is_sealed: status.state != AuthorityState::Unlocked,
         })
     }

@@ -14,8 +14,9 @@ use base::files::{self, low_level};
 use base::{Error, Result};
 use server_support::backup_stamps::BackupStampFile;
 
+use super::increment::Increment;
 use super::watchdog::Progress;
-use super::{BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name};
+use super::{BackupSet, INSTANCE_ID_FILE, LOG_DIR, VKEY_FILE, file_name};
 
 /// In the copy: the files that have arrived, but are not in their places yet.
 const STAGING_DIR: &str = ".incoming";
@@ -26,6 +27,8 @@ pub(super) struct Mirror<'a> {
     pub(super) folder: &'a Path,
     pub(super) copy: &'a Path,
     pub(super) progress: &'a Progress,
+    /// `None` compares every file.
+    pub(super) increment: Option<&'a Increment>,
 }
 
 /// The files and directories below a folder, by relative path.
@@ -84,6 +87,11 @@ impl Mirror<'_> {
                 .map_err(write_error(&directory))?;
         }
 
+        if let Some(increment) = self.increment {
+            let journal = self.copy.join(LOG_DIR).join(audit::files::JOURNAL);
+            let appended = increment.tail.append(&|| self.progress.report());
+            appended.map_err(write_error(&journal))?;
+        }
         for file in changed {
             let target = self.copy.join(file);
             fs::rename(self.copy.join(STAGING_DIR).join(file), &target)
@@ -136,6 +144,14 @@ impl Mirror<'_> {
                     continue;
                 }
 
+                let relative = directory.join(entry.file_name().unwrap_or_default());
+                if self
+                    .increment
+                    .is_some_and(|it| it.skips(&relative, self.folder, self.copy))
+                {
+                    continue;
+                }
+
                 // A part of the folder may be on another disk. A link in the copy could lead back to this machine.
                 if top == self.copy && entry.is_symlink() {
                     return Err(refused(format!("{} is a link", entry.display()))
@@ -143,7 +159,6 @@ impl Mirror<'_> {
                 }
 
                 let found = self.progress.report().and_then(|()| entry.metadata());
-                let relative = directory.join(entry.file_name().unwrap_or_default());
                 if found.map_err(read_error(&entry))?.is_dir() {
                     unread.push(relative.clone());
                     listing.directories.insert(relative);

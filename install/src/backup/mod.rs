@@ -9,7 +9,10 @@ mod catch_up;
 mod configuration;
 mod copy_program;
 mod destination;
+mod for_copiers;
 pub(crate) mod freshness;
+mod increment;
+mod log_copy;
 mod mirror;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
@@ -18,34 +21,28 @@ pub(crate) mod restore_prerequisites;
 pub(crate) mod testing;
 mod watchdog;
 
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use audit::VerifierKey;
-use auditor::MirrorOutcome;
-use base::error::{ErrorContext, conflict, error_chain, failed, usage};
+use base::error::{ErrorContext, error_chain, failed, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
 use ceremony::cli::backup::read_backup;
-use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_USER, ServerRole};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login_server::verifier;
 use operator_protocol::holder::x25519;
-use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes, verifier_key};
-use quorum::ManifestChain;
+use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
 use rustix::process::geteuid;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 use server_support::config::load;
 use zeroize::Zeroizing;
 
 pub(crate) use self::backup_set::BackupSet;
-use self::backup_set::file_timestamp;
 use self::capture::ADDED_FILES;
 pub(crate) use self::capture::{file_name, is_dta_config_file, real_path};
 pub(crate) use self::catch_up::unit_state;
@@ -53,6 +50,7 @@ pub use self::catch_up::{back_up_off_site, catch_up};
 pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
 pub(crate) use self::copy_program::program_flaw;
+use self::for_copiers::{ReplacedFileTimes, grant_copiers_read};
 use self::freshness::{BackupFreshness, LiveStateSummary};
 pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
@@ -204,6 +202,15 @@ pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
         .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))
 }
 
+/// How much of a D-TA's log a backup copies and verifies. The state and the configuration are always whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BackupScope {
+    /// The whole current journal, and the shards that the folder lacks.
+    Full,
+    /// Only the new entries, if the folder has a recent full backup that they continue.
+    Incremental,
+}
+
 /// A backup that has just been made.
 pub(crate) struct BackupOutcome {
     set: BackupSet,
@@ -214,7 +221,7 @@ pub(crate) struct BackupOutcome {
 /// Adds a backup to the folder. If the instance has a `copy-backup` program, it then fails unless that backup is
 /// copied off-site and recorded. Under systemd, a caller other than root leaves the copy to the package's unit.
 pub(crate) fn create(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
-    let outcome = add_set(instance, kind)?;
+    let outcome = add_set(instance, kind, BackupScope::Full)?;
     off_site::copy_now(instance, kind, &outcome.set).context(COPY_FAILED)?;
     Ok(outcome)
 }
@@ -222,7 +229,7 @@ pub(crate) fn create(instance: &Instance, kind: InstanceKind) -> Result<BackupOu
 /// Like [`create`], but only warns if the copy fails. This is for a step that destroys nothing, and must be able to
 /// finish without the destination, such as a restore on a machine that has no mounts yet.
 pub(crate) fn create_and_try_copy(instance: &Instance, kind: InstanceKind) -> Result {
-    let outcome = add_set(instance, kind)?;
+    let outcome = add_set(instance, kind, BackupScope::Full)?;
     if let Err(error) = off_site::copy_now(instance, kind, &outcome.set) {
         print_wrapped(
             "warning: ",
@@ -233,7 +240,7 @@ pub(crate) fn create_and_try_copy(instance: &Instance, kind: InstanceKind) -> Re
     Ok(())
 }
 
-fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
+fn add_set(instance: &Instance, kind: InstanceKind, scope: BackupScope) -> Result<BackupOutcome> {
     cli_support::instance_files::set_default_umask();
     let folder = instance.backup_folder(kind);
     // The folder may be a link to another disk.
@@ -256,17 +263,17 @@ fn add_set(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
     let set = instance.run_as_user(kind.user(), || {
         let _lock = lock_folder(instance, kind)?;
 
-        off_site::wait_for_next_second(&folder);
+        let times = ReplacedFileTimes::read(&folder);
         let set = BackupSet::next(&folder, kind)?;
         let written = match login {
-            Some(login) => write_login(login, &set, configuration),
-            None => write_dta(instance, &set, configuration),
+            Some(login) => write_login(login, &set, configuration).map(|()| BackupScope::Full),
+            None => write_dta(instance, &set, configuration, scope),
         };
 
-        if let Some((_, copiers)) = instance.account(OFFSITE_BACKUP_USER).unwrap_or_default() {
-            grant_group_read(&real_folder, copiers);
-        }
+        let scope = written.as_ref().copied().unwrap_or(BackupScope::Full);
+        grant_copiers_read(instance, &real_folder, scope);
         written?;
+        times.advance();
 
         // Only after a success, so that a run of failures never removes the last good backup.
         BackupSet::prune(&folder);
@@ -298,7 +305,13 @@ fn lock_folder(instance: &Instance, kind: InstanceKind) -> Result<File> {
     })
 }
 
-fn write_dta(instance: &Instance, set: &BackupSet, configuration: Result<ConfigBackup>) -> Result {
+/// Returns the scope that the backup has had, which may be more than was asked.
+fn write_dta(
+    instance: &Instance,
+    set: &BackupSet,
+    configuration: Result<ConfigBackup>,
+    scope: BackupScope,
+) -> Result<BackupScope> {
     let config: authority::Config = load(&instance.config_file(ServerRole::Authority))?;
     ceremony::cli::backup::create(
         &OperatorSocketArgs::from_path(config.operator_socket),
@@ -311,6 +324,7 @@ fn write_dta(instance: &Instance, set: &BackupSet, configuration: Result<ConfigB
         set,
         configuration?,
         &config.state_dir.join(AUDIT_DIR),
+        scope,
     )
 }
 
@@ -320,7 +334,8 @@ fn complete_dta_set(
     set: &BackupSet,
     configuration: ConfigBackup,
     log: &Path,
-) -> Result {
+    scope: BackupScope,
+) -> Result<BackupScope> {
     let backup = read_backup(&set.state_file())?;
 
     let json = finalise_configuration(configuration, set)?;
@@ -328,14 +343,21 @@ fn complete_dta_set(
 
     let folder = instance.backup_folder(InstanceKind::Dta);
     let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
-    copy_log(log, &key, backup.chain(), &folder)?;
+    let base = match scope {
+        BackupScope::Incremental => log_copy::extend(instance, log, &key)?,
+        BackupScope::Full => None,
+    };
+    if base.is_none() {
+        log_copy::replace(log, &key, backup.chain(), &folder)?;
+    }
     files::replace(
         &folder.join(VKEY_FILE),
         key.to_file().as_bytes(),
         FileVisibility::Public,
     )?;
 
-    write_stamp(set, backup.state_digest())
+    write_stamp(set, backup.state_digest(), base.as_deref())?;
+    Ok(base.map_or(BackupScope::Full, |_| BackupScope::Incremental))
 }
 
 /// A login's keys, read before its files are collected. A key that changes meanwhile thus outdates the backup.
@@ -375,7 +397,7 @@ fn write_login(login: LoginKeys, set: &BackupSet, configuration: Result<ConfigBa
     configuration.add_dta_checkpoints(&login.config.state_dir)?;
     let encrypted = recovery_key::encrypt(recipient, &finalise_configuration(configuration, set)?)?;
     files::create(&set.config_file(), &encrypted, FileVisibility::Secret)?;
-    write_stamp(set, login.state_digest?)
+    write_stamp(set, login.state_digest?, None)
 }
 
 /// Binds the configuration to the set's state, and reads it as a restore will.
@@ -392,12 +414,14 @@ fn finalise_configuration(
 }
 
 /// Records the set as the folder's latest backup. This is the last step of a backup.
-fn write_stamp(set: &BackupSet, state_digest: Hash) -> Result {
+fn write_stamp(set: &BackupSet, state_digest: Hash, base: Option<&str>) -> Result {
     let state = set.state_file();
     let stamped = BackupStamp {
         backup: file_name(&state),
         fingerprint: state_digest,
         sha256: set.hashes()?,
+        base: base.map(str::to_owned),
+        incremental: false,
     };
 
     let stamp = BackupStampFile::LastBackup.path(low_level::parent_directory(&state));
@@ -424,87 +448,6 @@ pub(crate) fn are_keys_off_site(instance: &Instance) -> Option<bool> {
         &instance.backup_folder(InstanceKind::Login),
     );
     can_leave.then_some(copy == BackupFreshness::Current)
-}
-
-/// Brings the folder's copy up to date. The copy of another log is never overwritten: it goes to `old-logs` with its archive.
-fn copy_log(log: &Path, key: &VerifierKey, chain: &ManifestChain, folder: &Path) -> Result {
-    let copy = folder.join(LOG_DIR);
-    let earlier = log_copy_path(folder);
-    let [draft, displaced] = ["new", "old"].map(|ending| copy.with_extension(ending));
-    let remove = |path: &Path| match path.exists() {
-        true => fs::remove_dir_all(path).map_err(create_error(path)),
-        false => Ok(()),
-    };
-    let rename = |from: &Path, to: &Path| match from.exists() && from != to {
-        true => fs::rename(from, to)
-            .and_then(|()| low_level::sync_parent(to))
-            .map_err(create_error(to)),
-        false => Ok(()),
-    };
-
-    // Clean up after an interrupted run.
-    rename(&earlier, &copy)?;
-    remove(&displaced)?;
-    remove(&draft)?;
-
-    // The HSM that signed the earlier copy may have been replaced since.
-    let former_nodes = chain
-        .manifests()
-        .iter()
-        .flat_map(|signed| &signed.manifest.node_keys)
-        .map(|node| verifier_key(chain.authority_id(), node));
-    let earlier_key = key.clone().or(former_nodes).map_err(failed)?;
-
-    let mirrored = auditor::mirror(log, key, &copy, &earlier_key, &draft).map_err(|error| {
-        let _ = remove(&draft);
-        let remedy = error.remedy();
-        conflict("the state is backed up, but the audit log is not")
-            .because(error)
-            .with_remedy(remedy)
-    })?;
-
-    // The earlier copy may be the only evidence of a log that was lost or rewritten.
-    if mirrored == MirrorOutcome::Diverged {
-        let old = folder
-            .join(OLD_LOGS_DIR)
-            .join(format!("until-{}", file_timestamp(unix_seconds())));
-        files::create_directories(&old)?;
-        for name in [AUDIT_DIR, VKEY_FILE, LOG_DIR] {
-            rename(&folder.join(name), &old.join(name))?;
-        }
-
-        let note = format!(
-            "the audit log is not a continuation of the previously backed-up log, which is kept in {}.",
-            old.display()
-        );
-        print_wrapped("note: ", &note);
-    }
-
-    // A rename cannot replace a directory that has files. In this order, a kill leaves a whole copy
-    // under one of the names.
-    rename(&copy, &displaced)?;
-    rename(&draft, &copy)?;
-    remove(&displaced)
-}
-
-/// Lets `group` read everything at or below `path`. A file of another owner is left unchanged, and the off-site copy
-/// then fails and names that file.
-fn grant_group_read(path: &Path, group: u32) {
-    // Changing a link's mode would change its target, which may be outside the folder.
-    let Some(metadata) = path.symlink_metadata().ok().filter(|it| !it.is_symlink()) else {
-        return;
-    };
-
-    let mode = metadata.mode() & 0o777 | if metadata.is_dir() { 0o050 } else { 0o040 };
-    if (metadata.gid(), metadata.mode() & 0o777) != (group, mode) {
-        let _ = lchown(path, None, Some(group))
-            .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
-    }
-
-    entries(path)
-        .unwrap_or_default()
-        .iter()
-        .for_each(|entry| grant_group_read(entry, group));
 }
 
 fn print_left_out(instance: &Instance, kind: InstanceKind, left_out: &[PathBuf]) {

@@ -3,9 +3,8 @@
 //! The authority destroys a seal key on the word of that stamp, so only [`record`] writes it.
 
 use std::fs::{File, TryLockError};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base::Result;
 use base::error::{failed, refused, usage};
@@ -23,8 +22,6 @@ use super::watchdog::{Progress, STALL_TIMEOUT};
 use super::{BackupSet, catch_up, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
 
-/// One second, plus the tick by which the kernel's clock for files lags.
-const MTIME_GRANULARITY: Duration = Duration::from_millis(1_020);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Record that the backup folder has just been copied off this machine.
@@ -254,21 +251,6 @@ pub(super) fn stamped_name(stamp: BackupStampFile, folder: &Path) -> Option<Stri
     ))
 }
 
-/// Waits until the second in which the last backup ended is over.
-///
-/// rsync and its like skip a file whose size and second of modification are unchanged. A backup replaces the stamp and the
-/// log's checkpoint with files of the same size, so a copy would keep those of the backup before.
-pub(super) fn wait_for_next_second(folder: &Path) {
-    let Ok(stamp) = BackupStampFile::LastBackup.path(folder).metadata() else {
-        return;
-    };
-
-    let second = UNIX_EPOCH + Duration::from_secs(stamp.mtime().try_into().unwrap_or(0));
-    if let Ok(passed) = SystemTime::now().duration_since(second) {
-        std::thread::sleep(MTIME_GRANULARITY.saturating_sub(passed));
-    }
-}
-
 /// The unit that copies this instance's folder, if there is one.
 pub(crate) fn unit(instance: &Instance) -> Option<String> {
     (instance.has_systemd() && instance.etc(OFFSITE_BACKUP_COMMAND).exists())
@@ -312,22 +294,4 @@ pub(crate) fn setup_remedy(instance: &Instance) -> String {
         instance.name,
         instance.root_flag()
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn two_backups_never_share_a_second_of_modification() -> std::io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let stamp = BackupStampFile::LastBackup.path(folder.path());
-        let back_up = || {
-            wait_for_next_second(folder.path());
-            std::fs::write(&stamp, "stamp")?;
-            stamp.metadata().map(|it| it.mtime())
-        };
-        assert_ne!(back_up()?, back_up()?);
-        Ok(())
-    }
 }

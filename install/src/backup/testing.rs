@@ -6,13 +6,13 @@ use std::path::Path;
 use cli_support::{Instance, InstanceKind};
 
 use super::{
-    BackupSet, ConfigBackup, LoginKeys, complete_dta_set, finalise_configuration, recovery_key,
-    write_stamp,
+    BackupScope, BackupSet, ConfigBackup, LoginKeys, complete_dta_set, finalise_configuration,
+    recovery_key, write_stamp,
 };
 
 pub(crate) fn add_dta_set(instance: &Instance, state: &[u8], log: &Path) -> BackupSet {
     let (set, configuration) = begin_set(instance, InstanceKind::Dta, state);
-    complete_dta_set(instance, &set, configuration, log).unwrap();
+    complete_dta_set(instance, &set, configuration, log, BackupScope::Full).unwrap();
     set
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn add_login_set(instance: &Instance) -> BackupSet {
     let json = finalise_configuration(configuration, &set).unwrap();
     let encrypted = recovery_key::encrypt(&keys.recipient.unwrap(), &json).unwrap();
     fs::write(set.config_file(), encrypted).unwrap();
-    write_stamp(&set, keys.state_digest.unwrap()).unwrap();
+    write_stamp(&set, keys.state_digest.unwrap(), None).unwrap();
     set
 }
 

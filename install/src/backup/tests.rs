@@ -1,3 +1,7 @@
+use std::fs;
+
+use cli_support::instance_files::entries;
+
 use super::testing::add_login_set;
 use super::*;
 use crate::testing::{TestDta, TestMachine};
@@ -134,18 +138,6 @@ fn a_failed_backup_removes_no_earlier_one() {
     }
 
     machine.assert_refuses("operator.sock", || create(&east, InstanceKind::Dta));
-}
-
-#[test]
-fn the_copier_gets_no_access_through_a_link_in_the_folder() {
-    let machine = TestMachine::new();
-    let backup = machine.write("folder/backup", "");
-    let secret = machine.write("elsewhere/secret", "");
-    std::os::unix::fs::symlink(machine.path("elsewhere"), machine.path("folder/link")).unwrap();
-
-    grant_group_read(&machine.path("folder"), backup.metadata().unwrap().gid());
-    let modes = [backup, secret].map(|file| file.metadata().unwrap().mode() & 0o777);
-    assert_eq!(modes, [0o640, 0o600]);
 }
 
 #[test]
