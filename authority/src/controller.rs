@@ -254,6 +254,7 @@ impl Controller {
         }
         let answer = controller
             .ensure_ready_for(precondition)
+            .and_then(|()| self.ensure_real_holders_for(&controller, &op))
             .and_then(|()| self.run(&mut controller, op, operator));
 
         // The check also records the files' new lengths.
@@ -261,6 +262,25 @@ impl Controller {
             self.shared.status.record_state_digest(&controller.state);
         }
         answer
+    }
+
+    /// No master secret may exist while the operator alone can unlock the D-TA.
+    fn ensure_real_holders_for(
+        &self,
+        controller: &ControllerState,
+        op: &OperatorOp,
+    ) -> Result<(), Problem> {
+        let chain = controller.state.chain();
+        if !op.rules().needs_real_holders || !self.shared.status.has_temporary_share(chain) {
+            return Ok(());
+        }
+
+        let detail = "this D-TA refuses that until its real holders have their shares, and the share of its \
+            temporary holder is void";
+        Err(with_remedy(
+            Problem::new(ProblemType::Conflict, detail),
+            Some("run `dta init NAME` again in the directory where it began"),
+        ))
     }
 
     fn run(

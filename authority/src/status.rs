@@ -12,11 +12,13 @@ use audit::{AuditEvent, AuditLog, LogState, PendingRestore};
 use base::sync::lock;
 use base::time::unix_seconds;
 use operator_protocol::operator::{
-    AcceptedShare, AuditLogReport, AuditLogState, AuthorityState, HsmCheckpointStatus, HsmState,
-    NotIssuingReason, OpenDrillReport, QuorumSessionReport, StatusReport, UnlockSetReport,
+    AcceptedShare, AuditLogReport, AuditLogState, AuthorityCondition, AuthorityState,
+    HsmCheckpointStatus, HsmState, NotIssuingReason, OpenDrillReport, QuorumSessionReport,
+    StatusReport, UnlockSetReport,
 };
 use operator_protocol::session::QuorumSession;
-use quorum::ManifestChain;
+use operator_protocol::temporary_holder;
+use quorum::{HsmKey, ManifestChain};
 use server_support::proxy_link::{ClockReport, IssuingHealth};
 use state::StateDir;
 use wire::signature::SKEW_SECONDS;
@@ -146,9 +148,9 @@ impl StatusTracker {
         }
     }
 
-    /// When the backup was made, if a restore from it awaits its first unlock.
-    pub(crate) fn restored_from(&self) -> Option<u64> {
-        lock(&self.restore).map(|restore| restore.backup_made)
+    /// The restore that awaits its first unlock.
+    pub(crate) fn pending_restore(&self) -> Option<PendingRestore> {
+        *lock(&self.restore)
     }
 
     /// Adds the drills, the destroyed seal keys and the restore that the log records, and the program's hash.
@@ -194,6 +196,24 @@ impl StatusTracker {
     pub(crate) fn keys_pending_destruction(&self) -> Vec<ManifestHsm> {
         let chain = self.manifests();
         lock(&self.keys).pending_destruction(&chain)
+    }
+
+    /// Whether the temporary holder's share still opens something: the state in force, or with a seal key that is not
+    /// destroyed yet, an earlier copy of the disk.
+    pub(crate) fn has_temporary_share(&self, chain: &ManifestChain) -> bool {
+        let undestroyed = lock(&self.keys).undestroyed(chain);
+        let in_force = &chain.current().hsm_keys;
+
+        // An HSM can be removed only after that key is gone, even if a restore has lost the record of it.
+        let is_alive = |key: &HsmKey| {
+            let is_pending = undestroyed.iter().any(|it| it.key == *key);
+            in_force.contains(key) || is_pending && in_force.iter().any(|it| it.hsm == key.hsm)
+        };
+
+        let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+        manifests
+            .filter(|manifest| temporary_holder::is_in(manifest))
+            .any(|manifest| manifest.hsm_keys.iter().any(is_alive))
     }
 
     /// Like `keys_pending_destruction`, but includes HSMs that were declared gone.
@@ -329,6 +349,10 @@ impl StatusTracker {
             .and_then(|one| one.rescue_remedy)
             .filter(|_| is_unlocked);
         let removed_with_keys = lock(&self.keys).removed_with_keys(&chain);
+        let mut degraded = self.conditions.reports(&self.log, &chain);
+        if self.has_temporary_share(&chain) {
+            degraded.push(AuthorityCondition::TemporaryHolder.report());
+        }
 
         StatusReport {
             state,
@@ -363,7 +387,7 @@ impl StatusTracker {
             must_keep_running: rescue.is_some()
                 || blocked == Some(NotIssuingReason::HsmTaken)
                 || (is_unlocked && self.conditions.is_degraded(ConditionSource::StateCheck)),
-            restored_from: self.restored_from(),
+            restored_from: self.pending_restore().map(|restore| restore.backup_made),
             audit: AuditLogReport {
                 size: self.log.statistics().entries,
                 state: blocked.map_or(AuditLogState::Ready, |_| AuditLogState::Blocked),
@@ -380,7 +404,7 @@ impl StatusTracker {
             drilling: drilling.map(|(accepted, session)| OpenDrillReport { session, accepted }),
             owed: lock(&self.keys).report(&chain),
             removed_with_keys,
-            degraded: self.conditions.reports(&self.log, &chain),
+            degraded,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             binary: self.binary,
         }

@@ -2,16 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use base::error::{refused, usage};
+use base::error::usage;
 use base::plural::pluralise;
-use base::{Error, ExitKind, Result};
+use base::{Error, Result};
 use ceremony::keys::sharefile::ShareFileName;
+use ceremony::unlock::by_email;
+use cli_support::Instance;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
+use cli_support::terminal_io;
 use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::AuthorityId;
 
-use crate::setup_args::{existing_file, flag_or_prompt};
 use crate::steps::DtaSubprocess;
 
 /// A holder's key file, with the file of its passphrase.
@@ -36,22 +37,26 @@ pub(crate) fn pair_with_passphrases(
 }
 
 pub(crate) struct GuidedUnlock<'a> {
+    pub(crate) instance: &'a Instance,
     pub(crate) socket: &'a OperatorSocketArgs,
-    /// Empty if the holders come to the keyboard.
+    /// Whether `--remote-holders` is given.
+    pub(crate) is_remote: bool,
+    /// Empty unless a script unlocks.
     pub(crate) keys: &'a [ScriptedHolderKey],
     /// The files among which those holders' shares are.
     pub(crate) shares: Vec<PathBuf>,
-    /// Set if this authority's log has begun anew, so that each holder's tool must forget the old one.
+    /// Set if this authority's log has begun anew, so that a script's holders must forget the old one.
     pub(crate) new_log: Option<AuthorityId>,
 }
 
 impl GuidedUnlock<'_> {
     /// Calls one holder after another, until there are enough.
     pub(crate) fn run(&self) -> Result {
+        let request = PathBuf::from(format!("{}-unlock-request.txt", self.instance.name));
         loop {
             let status = self.socket.status()?;
             if status.state == AuthorityState::Unlocked {
-                return Ok(());
+                return by_email::remove_request(&request);
             }
 
             // `dta restore` has asked whether this machine may take the HSM.
@@ -73,40 +78,16 @@ impl GuidedUnlock<'_> {
                         .with("--passphrase-file", [passphrase])
                         .with("--share", [share])
                 }
-                None if terminal_io::can_ask() => {
-                    unlock.with("--holder-key", self.confirm_new_log()?)
+                // The operator need not repeat the flag while the request is out.
+                None if self.is_remote || request.exists() => {
+                    by_email::unlock(self.socket, &request)?;
+                    continue;
                 }
+                None if terminal_io::can_ask() => unlock,
                 None => return Err(self.sealed_error(&status)),
             }
             .run()?;
         }
-    }
-
-    /// Lets the next holder decide about a new log. Returns that holder's key file.
-    fn confirm_new_log(&self) -> Result<Option<PathBuf>> {
-        if self.new_log.is_none() {
-            return Ok(None);
-        }
-
-        let key = flag_or_prompt(
-            None,
-            "\nKey file of the next holder: ",
-            RequiredInput::KEY_FILE,
-            existing_file,
-        )?;
-
-        terminal_io::mirror_until_prompt(true);
-        print_wrapped(
-            "",
-            "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would \
-             refuse the new one. Agree only if you know that the machine was lost.",
-        );
-        if !terminal_io::ask_yes("Forget the old log?")? {
-            return Err(refused("you answered no")
-                .remedy_is("run the same command again, with another holder"));
-        }
-
-        self.forget_log(&key).map(|()| Some(key))
     }
 
     fn forget_log(&self, key: &Path) -> Result {
@@ -121,12 +102,6 @@ impl GuidedUnlock<'_> {
     }
 
     fn sealed_error(&self, status: &StatusReport) -> Error {
-        let have = status.accepted.len();
-        let m = status.set.m;
-        let first = self.new_log.map(|authority| {
-            format!("`dta holder forget-log --holder-key FILE --authority {authority}` and ")
-        });
-
         let later = self.new_log.map(|_| {
             format!(
                 ". Holders who have answered after a reshare or a change of HSMs that the backup lacks {}",
@@ -134,13 +109,9 @@ impl GuidedUnlock<'_> {
             )
         });
 
-        Error::new(
-            ExitKind::Sealed,
-            format!("the D-TA is sealed: it has {have} of {m} shares"),
-        )
-        .remedy_is(format!(
-            "have holders run {}`dta unlock`, and run the same command again{}",
-            first.unwrap_or_default(),
+        by_email::waiting_error(status, serde_json::json!({})).remedy_is(format!(
+            "have holders run `dta unlock`, and run the same command again. If they are elsewhere, add \
+             --remote-holders{}",
             later.unwrap_or_default()
         ))
     }

@@ -11,8 +11,8 @@ use base::sync::lock;
 use operator_protocol::log_names::participant;
 use operator_protocol::operator::SessionReply;
 use operator_protocol::session::{
-    EnvelopeRefusal, OpenSessionError, QuorumSession, SessionLogCheckpoint, SessionParams,
-    SessionPurpose, ShareEnvelope, SignedSession,
+    AnnouncedRestore, EnvelopeRefusal, OpenSessionError, QuorumSession, SessionLogCheckpoint,
+    SessionParams, SessionPurpose, ShareEnvelope, SignedSession,
 };
 use quorum::ShareVerdict;
 use wire::{Problem, ProblemType};
@@ -129,6 +129,8 @@ impl Controller {
         let last = self.shared.log.last_checkpoint();
         let head = last.head();
         let digests = *lock(&self.shared.digests);
+        let restore = self.shared.status.pending_restore();
+        let restore = restore.filter(|_| purpose == SessionPurpose::Unlock);
 
         Ok(SessionParams {
             chain: controller.state.chain(),
@@ -139,9 +141,13 @@ impl Controller {
                 root: head.root,
             }),
             note: Some(last.note().to_owned()),
-            restored_from: (self.shared.status.restored_from())
-                .filter(|_| purpose == SessionPurpose::Unlock)
-                .and_then(quorum::Timestamp::from_unix_seconds),
+            restored_from: restore.and_then(|restore| {
+                Some(AnnouncedRestore {
+                    backup: restore.backup,
+                    made: quorum::Timestamp::from_unix_seconds(restore.backup_made)?,
+                    new_log: restore.is_new_log,
+                })
+            }),
             binary: digests.binary,
             config: digests.config,
             created: now()?,

@@ -256,7 +256,7 @@ fn ask_passphrase(supplied: Rc<SuppliedFiles>) -> PageStep {
 fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep, ScreenError> {
     let supplied = turn.supplied.clone();
     let Some(file) = &supplied.share_file else {
-        return confirm_manifest(turn);
+        return confirm_key_fingerprints(turn);
     };
 
     // A share that does not fit is refused before anybody types its PIN.
@@ -292,7 +292,7 @@ fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep
     )
 }
 
-/// A holder who consents to a reshare types the fingerprint of each person whose key is not in force.
+/// A holder who vouches for a reshare's people types the fingerprint of each person whose key is not in force.
 fn confirm_key_fingerprints(turn: HolderPageTurn) -> Result<PageStep, ScreenError> {
     let supplied = turn.supplied.clone();
     let (RequestToHolder::Reshare(request), Some(AnyPlan::Ceremony(plan))) =

@@ -28,7 +28,7 @@ use crate::unlock::fetch_request::{read_text, write_request_file};
 use crate::unlock::submit_answers::submit_several;
 
 /// How many minutes a change stays open while its holders take turns at one terminal: the longest that an authority allows.
-pub(super) const MAX_OPEN_MINUTES: u16 = 1440;
+pub(crate) const MAX_OPEN_MINUTES: u16 = 1440;
 
 /// One kind of change, with its command line.
 pub(super) trait ChangeCeremony {

@@ -1,7 +1,7 @@
 //! Changes to the manifest of a running D-TA: a reshare, or adding or removing an HSM.
 
 mod completion;
-mod driver;
+pub(crate) mod driver;
 pub mod hsms;
 pub mod off_site_backup;
 pub(crate) mod outputs;

@@ -17,10 +17,18 @@ use wire::{Problem, ProblemType};
 
 /// Joins the open session, or opens one. Returns it with the manifests that authenticate the authority.
 pub(crate) fn open_or_join(socket: &OperatorSocketArgs) -> Result<SessionRequest> {
+    open_or_join_for(socket, None)
+}
+
+/// Like [`open_or_join`]. A new session lasts for `minutes`, if that is given.
+pub(super) fn open_or_join_for(
+    socket: &OperatorSocketArgs,
+    minutes: Option<u16>,
+) -> Result<SessionRequest> {
     let first: Result<SessionReply, Problem> = socket.try_call(OperatorOp::SessionGet {})?;
     let reply = match first {
         Err(problem) if problem.kind() == ProblemType::NotFound => {
-            match socket.try_call(open_op(None))? {
+            match socket.try_call(open_op(minutes))? {
                 // Another holder may have opened one at the same moment; otherwise the refusal stands.
                 Err(conflict) if conflict.kind() == ProblemType::Conflict => socket
                     .try_call(OperatorOp::SessionGet {})?

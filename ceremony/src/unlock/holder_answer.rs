@@ -121,10 +121,30 @@ impl HolderWithShare<'_> {
             holder: self.key,
             share: self.share,
         };
+        let forget = format!(
+            "`dta holder forget-log --holder-key FILE --authority {}`",
+            request.chain.authority_id()
+        );
         let answerable = verify_with_share(question).map_err(|error| match error.verdict() {
             Some(verdict) => refused(verdict, &error).with_remedy(error.remedy()),
+            None if matches!(error, SessionRefusal::Log(_)) => Error::from(error).remedy_is(format!(
+                "do not answer, and call the other holders; only if they confirm that a restore has replaced a \
+                 lost log, run {forget}"
+            )),
             None => Error::from(error),
         })?;
+
+        // A passphrase file consents to an unlock, but nobody has compared the backup's fingerprint.
+        if let Some(rollback) = answerable.verified().replaced_log()
+            && let Some(restore) = request.session.session.restored_from
+            && self.turn != HolderTurn::AtTerminal
+        {
+            return Err(Error::from(SessionRefusal::Log(rollback)).remedy_is(format!(
+                "the request announces a restore from the backup with the SHA-256 {}. To confirm that, answer at a \
+                 terminal without --passphrase-file, or first run {forget}",
+                restore.backup
+            )));
+        }
 
         let agreed = self.turn.take(self.key, &answerable)?;
 

@@ -7,6 +7,10 @@ use crate::{AuditEvent, AuditLog, EntryTrust, EventName, LogEntry, OpenLogError,
 pub struct PendingRestore {
     /// When the backup was made, in Unix seconds.
     pub backup_made: u64,
+    /// SHA-256 of the backup.
+    pub backup: base::Hash,
+    /// Whether this log began with a restore, and has seen no unlock.
+    pub is_new_log: bool,
 }
 
 impl PendingRestore {
@@ -15,9 +19,13 @@ impl PendingRestore {
         if entry.event == Some(EventName::Unlocked) && trust.is_signed() {
             *pending = None;
         } else if entry.event == Some(EventName::Restored)
-            && let Ok(AuditEvent::Restored { made, .. }) = entry.event()
+            && let Ok(AuditEvent::Restored { backup, made, .. }) = entry.event()
         {
-            *pending = Some(Self { backup_made: made });
+            *pending = Some(Self {
+                backup_made: made,
+                backup,
+                is_new_log: entry.index == 0 || pending.is_some_and(|earlier| earlier.is_new_log),
+            });
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | [`plan`], [`approval`], [`role_separation`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
 //! | [`session`] | the authority's request for shares, and the envelope that answers it |
 //! | [`change`] | a change of the manifest: a reshare, or an HSM more or less |
+//! | [`temporary_holder`] | who holds a new D-TA until its remote holders have their shares |
 //! | [`split_consent`] | what holders sign before a customer's key is dealt to a group |
 //! | [`share_confirmation`], [`drill_report`] | what admin and recovery holders sign |
 //! | [`steps`], [`transcript`], [`transcript_plan`], [`log_names`] | what a ceremony records |
@@ -42,6 +43,7 @@ pub mod session;
 pub mod share_confirmation;
 pub mod split_consent;
 pub mod steps;
+pub mod temporary_holder;
 #[cfg(test)]
 mod test_holder;
 #[cfg(feature = "testing")]

@@ -139,7 +139,7 @@ impl DevInstance {
 
         let passphrase = format!("{}\n", dev_key::PASSPHRASE);
         self.write("dev.passphrase", passphrase.as_bytes())?;
-        dev_key::create(&self.directory)?;
+        dev_key::create(&self.directory, "dev")?;
 
         let plan = format!(
             "ceremony plan {root} --instance dev --authority {} --m 1 --holder-pub dev.holder.pub",

@@ -3,11 +3,14 @@
 use std::fs::File;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use base::Result;
 use base::error::{conflict, failed};
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
+use ceremony::change::reshare::Handover;
+use ceremony::cli::current_set_plan;
 use ceremony::keys::key_path;
 use cli_support::instance_files::{create_error, entries};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
@@ -17,11 +20,16 @@ use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{
     INIT_MARKER, Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name,
 };
+use operator_protocol::operator::AuthorityState;
+use operator_protocol::temporary_holder;
+use quorum::ManifestChain;
 use rustix::io::FdFlags;
 use server_support::backup_stamps::BackupStampFile;
+use state::StateDir;
 
 use super::TRIAL_WARNING;
 use super::plan::{CeremonyPlanner, ParticipantArgs};
+use super::remote_holders::TemporaryHolder;
 use crate::backup::{self, VKEY_FILE};
 use crate::doctor::FindingLevel;
 use crate::remove::leftovers::{self, SetupCommand};
@@ -36,10 +44,13 @@ const RENAME_REMEDY: &str =
 /// Set up, initialise, start and unlock a D-TA on this machine.
 ///
 /// It prompts for anything that the flags do not set, and shows the plan before the initial key ceremony begins. All
-/// holders must be present. If it is interrupted, run it again in the same directory: it resumes where it stopped.
+/// holders must be present, unless you pass --remote-holders. If it is interrupted or waits for people (exit code 6), run
+/// it again in the same directory: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  dta init east\n  \
-    dta init east --public-authority east.example --softhsm --self-signed --new-holder alice")]
+#[command(
+    after_help = "Examples:\n  dta init east\n  dta init east --remote-holders\n  \
+    dta init east --public-authority east.example --softhsm --self-signed --new-holder alice"
+)]
 pub struct GuidedInitArgs {
     /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
     #[arg(value_parser = parse_instance_name)]
@@ -50,6 +61,10 @@ pub struct GuidedInitArgs {
     listener: ListenArgs,
     #[command(flatten)]
     people: ParticipantArgs,
+    /// The holders answer by email or in their page. A temporary holder initialises the D-TA, which refuses customers
+    /// until they have taken it over.
+    #[arg(long, conflicts_with_all = ["new_holders", "approvals", "holder_keys", "passphrase_files", "so_pin_file"])]
+    remote_holders: bool,
     /// Where the plan is written. If the file exists, that plan is used [default: NAME-plan.toml].
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
@@ -100,6 +115,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         .default_state_dir(InstanceKind::Dta)
         .join("state.db")
         .exists();
+    let before = init.observe()?;
     if is_initialised {
         terminal_io::print_line(&format!(
             "The D-TA {} is already initialised.",
@@ -118,8 +134,13 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         init.set_up()?;
 
         print_heading(2, 5, "the holders and the plan");
-        let approvals = init.planner().confirm_plan()?;
-        init.ensure_flags_take_effect()?;
+        let mut approvals = Vec::new();
+        if init.is_remote {
+            init.temporary().prepare(&init.planner())?;
+        } else {
+            approvals = init.planner().confirm_plan()?;
+            init.ensure_flags_take_effect()?;
+        }
 
         print_heading(3, 5, "the ceremony");
         init.run_ceremony(&approvals)?;
@@ -137,22 +158,25 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
     })?;
 
     print_heading(5, 5, "the unlock");
-    let unlock = GuidedUnlock {
-        socket: &init.socket,
-        keys: &init.keys,
-        shares: entries(&init.out)?,
-        new_log: None,
-    };
-    unlock.run()?;
+    let is_handed_over = init.unlock_and_hand_over()?;
 
-    if BackupStampFile::LastBackup
-        .age(&instance.backup_folder(InstanceKind::Dta))
-        .is_none()
-    {
+    let last_backup = BackupStampFile::LastBackup.age(&instance.backup_folder(InstanceKind::Dta));
+    let needs_backup = is_handed_over || last_backup.is_none();
+    if needs_backup {
         backup::create_and_try_copy(&instance, InstanceKind::Dta)?;
     }
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
-    init.print_summary()
+    init.print_summary(needs_backup || init.observe()? != before)
+}
+
+/// What a run can change on a machine, apart from its backups.
+#[derive(PartialEq)]
+struct MachineState {
+    /// The hash of each file in the instance's directory.
+    files: Vec<(PathBuf, Option<base::Hash>)>,
+    authority: Option<AuthorityState>,
+    /// What systemd says about the units.
+    units: Vec<u8>,
 }
 
 /// Refuses to initialise a D-TA that has an anchor. Only an authority that has run writes one, so its state is lost, or
@@ -177,8 +201,11 @@ fn ensure_never_started(instance: &Instance) -> Result {
 struct GuidedInit<'a> {
     instance: &'a Instance,
     args: &'a GuidedInitArgs,
+    /// The plan that names the real holders.
     plan: PathBuf,
     out: PathBuf,
+    /// Whether this run or an earlier one has chosen remote holders.
+    is_remote: bool,
     socket: OperatorSocketArgs,
     /// Each key of a script, with its passphrase's file. Empty if the holders come to the keyboard.
     keys: Vec<ScriptedHolderKey>,
@@ -202,13 +229,67 @@ impl<'a> GuidedInit<'a> {
                 .clone()
                 .unwrap_or_else(|| format!("{}-{ending}", instance.name).into())
         };
+        let out = or_named(&args.out, "ceremony");
+        let temporary = TemporaryHolder { out: &out };
+        let is_remote = args.remote_holders || temporary.has_begun();
+
+        // Nobody must approve a draft by mistake, so it does not get the plan's usual name.
+        let mut plan = or_named(&args.plan, "plan.toml");
+        if is_remote && args.plan.is_none() && !plan.exists() {
+            plan = temporary.draft();
+        }
+
         Ok(Self {
             instance,
             args,
-            plan: or_named(&args.plan, "plan.toml"),
-            out: or_named(&args.out, "ceremony"),
+            plan,
+            out,
+            is_remote,
             socket: OperatorSocketArgs::from_path(instance.operator_socket()),
             keys,
+        })
+    }
+
+    fn temporary(&self) -> TemporaryHolder<'_> {
+        TemporaryHolder { out: &self.out }
+    }
+
+    /// The plan that the initial key ceremony carries out.
+    fn genesis_plan(&self) -> PathBuf {
+        let temporary = self.temporary().plan();
+        if temporary.exists() {
+            temporary
+        } else {
+            self.plan.clone()
+        }
+    }
+
+    fn observe(&self) -> Result<MachineState> {
+        let mut files = entries(&self.instance.config_dir()).unwrap_or_default();
+        files.sort();
+        let with_hash = |file: PathBuf| {
+            let content = files::read(&file, MAX_FILE_LEN).ok();
+            (file, content.map(|bytes| base::sha256(&bytes)))
+        };
+
+        let mut units = Vec::new();
+        if self.instance.has_systemd() {
+            let shown = Command::new("systemctl")
+                .args(["show", "--property=ActiveState,UnitFileState"])
+                .arg(InstanceKind::Dta.systemd_target(&self.instance.name))
+                .args(
+                    InstanceKind::Dta
+                        .roles()
+                        .map(|role| self.instance.unit(role)),
+                )
+                .output();
+            units = shown.map_err(failed)?.stdout;
+        }
+
+        Ok(MachineState {
+            files: files.into_iter().map(with_hash).collect(),
+            authority: self.socket.status().ok().map(|status| status.state),
+            units,
         })
     }
 
@@ -246,19 +327,97 @@ impl<'a> GuidedInit<'a> {
         if is_initialised
             && (*people != ParticipantArgs::default() || self.args.so_pin_file.is_some())
         {
-            if !self.plan.exists() {
-                let what = format!(
-                    "the flags that name holders or approvers cannot be checked without {}",
-                    self.plan.display()
-                );
-                return Err(conflict(what)
-                    .remedy_is("omit these flags; only a reshare changes the holders"));
-            }
-            self.ensure_flags_take_effect()?;
+            self.ensure_flags_are_in_force()?;
         }
 
         dta.apply(self.instance, is_initialised)?;
         listener.apply(self.instance, ServerRole::Proxy, is_initialised)
+    }
+
+    /// Compares the flags with the people who hold the D-TA now, whatever its first plan said.
+    fn ensure_flags_are_in_force(&self) -> Result {
+        let chain = self.read_chain()?;
+        let manifest = chain.current();
+        if temporary_holder::is_in(manifest) {
+            // The handover compares them with its plan.
+            return Ok(());
+        }
+        if self.args.so_pin_file.is_some() && manifest.admin.is_none() {
+            return Err(conflict(
+                "this D-TA has no admin set, so --so-pin-file cannot take effect",
+            )
+            .remedy_is("omit the flag"));
+        }
+
+        let approval = current_set_plan::find(self.instance, &chain).and_then(|plan| plan.approval);
+        self.args
+            .people
+            .ensure_in_force(manifest, approval.as_ref())
+    }
+
+    /// The manifests, from the authority if it runs, and otherwise from its state.
+    fn read_chain(&self) -> Result<ManifestChain> {
+        if self.socket.status().is_ok() {
+            return manifest_chain(&self.socket);
+        }
+        let directory = self.instance.default_state_dir(InstanceKind::Dta);
+        let open = || Ok(StateDir::open(&directory).map(|state| state.chain().clone()));
+        let opened = self.instance.run_as_user(InstanceKind::Dta.user(), open)?;
+        opened.map_err(|error| {
+            failed("cannot read the current holders")
+                .with_remedy(error.remedy())
+                .because(error)
+        })
+    }
+
+    /// Has the D-TA unlocked, and takes the next step of its handover. Returns whether this run has ended a handover.
+    fn unlock_and_hand_over(&self) -> Result<bool> {
+        let temporary = self.temporary();
+        let mut chain = manifest_chain(&self.socket)?;
+        let is_temporary = temporary_holder::is_in(chain.current());
+        let mut keys = self.keys.clone();
+        if is_temporary {
+            temporary.ensure_here()?;
+            keys = vec![temporary.key()];
+        }
+
+        let unlock = GuidedUnlock {
+            instance: self.instance,
+            socket: &self.socket,
+            is_remote: self.is_remote,
+            keys: &keys,
+            shares: entries(&self.out)?,
+            new_log: None,
+        };
+        unlock.run()?;
+
+        // The temporary share stays until the handover's last step.
+        let began_temporary = temporary_holder::is_in(&chain.manifests()[0].manifest);
+        if !is_temporary && (!began_temporary || temporary.share(&chain)?.is_none()) {
+            return Ok(false);
+        }
+
+        let mut next_run = format!(
+            "dta init {}{}",
+            self.instance.name,
+            self.instance.root_flag()
+        );
+        if let Some(out) = &self.args.out {
+            next_run += &format!(" --out {}", base::paths::shell_quote(out));
+        }
+        let handover = Handover {
+            socket: &self.instance.operator_socket(),
+            next_run: &next_run,
+            yes: self.args.yes,
+        };
+        if is_temporary {
+            terminal_io::print_line("");
+            temporary.hand_over(&handover, &chain, &self.planner())?;
+            chain = manifest_chain(&self.socket)?;
+        }
+        handover.finish()?;
+
+        temporary.remove_files(&chain).map(|()| true)
     }
 
     fn ensure_flags_take_effect(&self) -> Result {
@@ -351,8 +510,14 @@ impl<'a> GuidedInit<'a> {
             // A real HSM may take a minute before the first holder is called.
             terminal_io::print_line("Testing the HSM, and generating the keys...");
         }
+
+        let (mut keys, mut passphrases): (Vec<_>, Vec<_>) = self.keys.iter().cloned().unzip();
+        if self.is_remote {
+            let (key, passphrase) = self.temporary().key();
+            (keys, passphrases) = (vec![key], vec![passphrase]);
+        }
         DtaSubprocess::new("ceremony run")?
-            .arg(&self.plan)
+            .arg(self.genesis_plan())
             .with(
                 "--state-dir",
                 [self.instance.default_state_dir(InstanceKind::Dta)],
@@ -360,8 +525,8 @@ impl<'a> GuidedInit<'a> {
             .with("--hsm-config", [self.instance.config_file(ServerRole::Hsm)])
             .with("--out", [&self.out])
             .with("--approval", approvals)
-            .with("--holder-key", self.keys.iter().map(|(key, _)| key))
-            .with("--passphrase-file", &self.args.passphrase_files)
+            .with("--holder-key", keys)
+            .with("--passphrase-file", passphrases)
             .with("--so-pin-file", &self.args.so_pin_file)
             .run()
     }
@@ -412,12 +577,9 @@ impl<'a> GuidedInit<'a> {
             )));
         }
 
-        steps::verify_records(&self.out, &self.plan, show_fingerprints)?;
-        ceremony::cli::current_set_plan::store(
-            self.instance,
-            1,
-            &files::read_text(&self.plan, MAX_FILE_LEN)?,
-        );
+        let plan = self.genesis_plan();
+        steps::verify_records(&self.out, &plan, show_fingerprints)?;
+        current_set_plan::store(self.instance, 1, &files::read_text(&plan, MAX_FILE_LEN)?);
 
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !self.instance.etc(VKEY_FILE).exists() {
@@ -427,7 +589,7 @@ impl<'a> GuidedInit<'a> {
         files::low_level::remove_if_exists(&marker).map_err(failed)
     }
 
-    fn print_summary(&self) -> Result {
+    fn print_summary(&self, changed: bool) -> Result {
         let name = &self.instance.name;
         let is_trial = self.instance.is_trial();
         if is_json() {
@@ -435,7 +597,8 @@ impl<'a> GuidedInit<'a> {
                 "name": name,
                 "authority_id": manifest_chain(&self.socket)?.authority_id(),
                 "trial": is_trial,
-                "plan": self.plan,
+                "changed": changed,
+                "plan": self.genesis_plan(),
                 "out": self.out,
             }));
         }
@@ -443,12 +606,16 @@ impl<'a> GuidedInit<'a> {
         let kind = if is_trial { "trial D-TA" } else { "D-TA" };
         terminal_io::print_line(&format!("\nThe {kind} {name} is unlocked."));
         self.print_address(terminal_io::print_line);
-        print_wrapped(
-            "",
-            &format!(
-                "Each holder copies their share from {}, and keeps it: the D-TA must be unlocked by its holders after every restart.",
+        let shares = match self.is_remote || !self.out.exists() {
+            true => "Each holder keeps their share".to_owned(),
+            false => format!(
+                "Each holder copies their share from {}, and keeps it",
                 self.out.display()
             ),
+        };
+        print_wrapped(
+            "",
+            &format!("{shares}: the D-TA must be unlocked by its holders after every restart."),
         );
 
         if let Some(log) = step_log::path().filter(|_| is_trial) {
@@ -513,13 +680,13 @@ mod tests {
     }
 
     #[test]
-    fn an_initialised_d_ta_keeps_its_host_name_and_its_holders() {
+    fn an_initialised_d_ta_keeps_its_host_name_and_takes_no_holders_unchecked() {
         let machine = TestMachine::with_dta_files("");
         machine.write("var/lib/dta/east/state.db", "");
         machine.assert_refuses("this D-TA is set up for", || {
             init(&machine, "--public-authority localhost")
         });
-        machine.assert_refuses("only a reshare changes the holders", || {
+        machine.assert_refuses("cannot read the current holders", || {
             init(&machine, "--m 1")
         });
     }

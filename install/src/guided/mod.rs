@@ -13,6 +13,7 @@ mod join;
 mod key_change_record;
 mod new_keys;
 pub(crate) mod plan;
+mod remote_holders;
 mod request;
 mod start;
 mod suspect_devices;

@@ -12,13 +12,15 @@ use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
 use cli_support::confirmation::{Question, confirm};
+use cli_support::output::{self, AwaitedParty};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use cli_support::{Instance, ServerRole};
+use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
 use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
-use quorum::ManifestChain;
+use quorum::{HolderKey, HolderSet, Manifest, ManifestChain, SetKind};
 
 use crate::setup_args::flag_or_prompt;
 use crate::steps::DtaSubprocess;
@@ -59,6 +61,75 @@ pub(crate) struct ParticipantArgs {
     pub(crate) approvals: Vec<PathBuf>,
 }
 
+impl ParticipantArgs {
+    /// Refuses flags that name other people than those in force. `approval` is that of the latest plan.
+    pub(super) fn ensure_in_force(
+        &self,
+        manifest: &Manifest,
+        approval: Option<&ApprovalPlan>,
+    ) -> Result {
+        let unlock = Some(&manifest.unlock);
+        let domain = manifest.set(SetKind::Domain);
+        let is_m = |given: Option<u8>, set: Option<&HolderSet>| {
+            given.is_none_or(|m| set.is_some_and(|set| set.threshold().m() == m))
+        };
+
+        // The keys that an earlier run has generated may be in another directory, so their names stand for them.
+        let roster = manifest.unlock.roster();
+        let is_generated = |name: &str| self.new_holders.iter().any(|new| new.as_str() == name);
+        let others = roster
+            .iter()
+            .filter(|holder| !is_generated(holder.name.as_str()));
+        let others = Vec::from_iter(others.map(|holder| holder.sign_key));
+        let has_holders = self.holders.is_empty() && self.new_holders.is_empty()
+            || others.len() + self.new_holders.len() == roster.len()
+                && have_keys(&self.holders, &others)?;
+
+        let recovery = domain.iter().flat_map(|set| set.roster());
+        let recovery = Vec::from_iter(recovery.map(|holder| holder.sign_key));
+        let approvers = approval.iter().flat_map(|approval| &approval.approvers);
+        let approvers = Vec::from_iter(approvers.map(|approver| approver.sign_key));
+
+        let flags = [
+            ("--holder-pub or --new-holder", has_holders),
+            ("--m", is_m(self.m, unlock)),
+            (
+                "--domain-pub",
+                self.domain.is_empty() || have_keys(&self.domain, &recovery)?,
+            ),
+            ("--domain-m", is_m(self.domain_m, domain)),
+            (
+                "--approver-pub",
+                self.approvers.is_empty() || have_keys(&self.approvers, &approvers)?,
+            ),
+            (
+                "--approval",
+                self.approvals.is_empty() || approval.is_some(),
+            ),
+        ];
+        let Some((flag, _)) = flags.into_iter().find(|(_, is_in_force)| !is_in_force) else {
+            return Ok(());
+        };
+
+        let names = Vec::from_iter(roster.iter().map(|holder| holder.name.as_str()));
+        Err(conflict(format!(
+            "{flag} does not match this D-TA's current people; {} holders unlock it: {}",
+            manifest.unlock.threshold(),
+            names.join(", ")
+        ))
+        .remedy_is(
+            "correct or omit that flag; only a reshare changes the holders and the approvers",
+        ))
+    }
+}
+
+/// Whether the public files have exactly these distinct keys, in any order.
+fn have_keys(files: &[PathBuf], keys: &[HolderKey]) -> Result<bool> {
+    let given = read_public_files(files)?;
+    let is_given = |key: &HolderKey| given.iter().any(|public| public.sign_key == *key);
+    Ok(given.len() == keys.len() && keys.iter().all(is_given))
+}
+
 pub(crate) struct CeremonyPlanner<'a> {
     pub(crate) instance: &'a Instance,
     pub(crate) args: &'a ParticipantArgs,
@@ -86,13 +157,7 @@ impl CeremonyPlanner<'_> {
     /// Writes the plan unless it exists, shows it, and asks whether to carry it out. Returns its approvals.
     pub(crate) fn confirm_plan(&self) -> Result<Vec<PathBuf>> {
         let shown = self.file.display();
-        if self.file.exists() {
-            self.ensure_flags_match_plan(
-                "remove the plan file. To use the existing plan instead, omit the flags that specify holders or approvers",
-            )?;
-        } else {
-            files::create(self.file, &self.draft()?, FileVisibility::Public)?;
-        }
+        self.write_unless_exists()?;
 
         if let Some(recovery) = self.recovery {
             check_plan(
@@ -154,6 +219,19 @@ impl CeremonyPlanner<'_> {
                 .remedy_is(format!("run {again} to review the changed plan")));
         }
         Ok(approvals)
+    }
+
+    pub(crate) fn write_unless_exists(&self) -> Result {
+        if self.file.exists() {
+            return self.ensure_flags_match_plan(
+                "remove the plan file. To use the existing plan instead, omit the flags that specify holders or approvers",
+            ).map(drop);
+        }
+        Ok(files::create(
+            self.file,
+            &self.draft()?,
+            FileVisibility::Public,
+        )?)
     }
 
     /// Refuses flags that contradict the plan. Returns the plan.
@@ -236,12 +314,31 @@ impl CeremonyPlanner<'_> {
         let shown = self.file.display();
         let plan = PlanFile::read_approved(self.file, &given)?.plan(false)?;
         read_approvals(&given, &plan).map_err(|error| {
+            let error = match error.downcast_ref::<TooFewApprovals>() {
+                Some(too_few) => self.wait_for_approvers(&plan, too_few),
+                None => error,
+            };
             error.remedy_is(format!(
                 "send {shown} to the approvers, who each run `dta ceremony approve {shown} --holder-key FILE`. Put their \
                  .approval files into this directory, and run the same command again"
             ))
         })?;
         Ok(given)
+    }
+
+    fn wait_for_approvers(&self, plan: &CeremonyPlan, too_few: &TooFewApprovals) -> base::Error {
+        let approvers = plan
+            .approval
+            .iter()
+            .flat_map(|approval| &approval.approvers);
+        let missing =
+            approvers.filter(|approver| !too_few.given.contains(&approver.name.to_name()));
+        output::waiting(
+            AwaitedParty::Approvers,
+            &Vec::from_iter(missing.map(|approver| approver.name.as_str())),
+            serde_json::json!({ "plan": self.file }),
+            too_few.to_string(),
+        )
     }
 
     fn draft(&self) -> Result<Vec<u8>> {

@@ -20,6 +20,7 @@ const LOGIN_HEADING: &str = "For a login service";
 /// Given a login service's database file, it replaces only the database of the stopped verifier, and keeps the old one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta restore /mnt/backups/east\n  \
+    dta restore /mnt/backups/east --remote-holders\n  \
     dta restore /mnt/backups/east --check\n  \
     dta restore /mnt/backups/east --new-hsm\n  \
     dta restore /mnt/backups/login --recovery-key login.recovery-key\n  \
@@ -29,7 +30,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
     /// Only check that the backup can be restored. This changes nothing. For a D-TA, it asks the HSM for the seal key.
-    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
+    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "remote_holders", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
     #[arg(long, value_name = "FILE")]
@@ -70,6 +71,9 @@ pub(super) struct DtaRestoreArgs {
     pub(super) log_is_lost: bool,
     #[command(flatten)]
     pub(super) token: TokenArgs,
+    /// The holders answer by email or in their page: write their request, and take the answers in this directory.
+    #[arg(long, conflicts_with_all = ["holder_keys", "new_hsm"])]
+    pub(super) remote_holders: bool,
     /// For scripts: a holder's key file, called NAME.holder; repeat for each holder who takes part.
     #[arg(long = "holder-key", value_name = "FILE", value_parser = existing_file, requires = "shares")]
     pub(super) holder_keys: Vec<PathBuf>,

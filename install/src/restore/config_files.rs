@@ -126,54 +126,69 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Shows a D-TA's configuration, which decides what code runs beside the HSM and as root.
+/// Shows a D-TA's configuration, which decides what code runs beside the HSM and as root. It leaves out only the lines
+/// that `dta setup` would write into the same file on any machine.
 pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites: &PathRewrites) {
     print_wrapped(
         "",
-        "\nAnybody with write access to this backup could have changed its settings. Check that they are yours:",
+        "\nAnybody with write access to this backup could have changed its settings. Check that these are yours; the \
+         others are as `dta setup` writes them:",
     );
 
+    let standard = crate::setup::standard_files(instance);
+    let mut inert = Vec::new();
     for entry in &configuration.files {
         let Some(content) = entry.bytes(rewrites) else {
             continue;
         };
         let access = FileAccess::for_entry(InstanceKind::Dta, entry, Some(&content));
-        terminal_io::print_line(&format!(
-            "  {} ({access})",
-            instance.root.join(&entry.path).display()
-        ));
+        let path = instance.root.join(&entry.path);
+        let is_program = access.mode & 0o111 != 0;
 
         let ending = entry.path.extension().and_then(|it| it.to_str());
-        let is_inert =
-            access.mode & 0o111 == 0 && matches!(ending, Some("pem" | "request" | "vkey" | "old"));
-        if !is_inert {
-            print_lines(&content);
+        if !is_program && matches!(ending, Some("pem" | "request" | "vkey" | "old" | "plan")) {
+            let name = path.strip_prefix(instance.config_dir()).unwrap_or(&path);
+            inert.push(escape(&name.to_string_lossy()));
+            continue;
+        }
+
+        let usual = standard.iter().find(|(file, _)| *file == path);
+        let lines = unusual_lines(&content, usual.map_or("", |(_, text)| text));
+        if is_program || usual.is_none() || !lines.is_empty() {
+            terminal_io::print_line(&format!("  {} ({access})", path.display()));
+        }
+        for line in lines {
+            terminal_io::print_line(&format!("      {line}"));
         }
     }
 
+    if !inert.is_empty() {
+        print_wrapped("  certificates and records: ", &inert.join(", "));
+    }
     if !configuration.units.is_empty() {
         print_wrapped("  enabled: ", &configuration.units.join(", "));
     }
 }
 
-fn print_lines(content: &[u8]) {
+/// The lines that are neither comments nor in the `usual` text, made safe for a terminal.
+fn unusual_lines(content: &[u8], usual: &str) -> Vec<String> {
+    let mut lines = Vec::new();
     for line in String::from_utf8_lossy(content).lines().map(str::trim) {
         // Some parsers take a carriage return for the end of a comment.
         let is_comment =
             line.starts_with('#') && !line.starts_with("#!") && !line.contains(char::is_control);
-        if line.is_empty() || is_comment {
-            continue;
+        if !line.is_empty() && !is_comment && !usual.lines().any(|known| known == line) {
+            lines.push(escape(line));
         }
-
-        let plain = line.chars().map(|it| {
-            if it.is_control() {
-                it.escape_debug().to_string()
-            } else {
-                it.to_string()
-            }
-        });
-        terminal_io::print_line(&format!("      {}", String::from_iter(plain)));
     }
+    lines
+}
+
+fn escape(text: &str) -> String {
+    String::from_iter(text.chars().map(|it| match it.is_control() {
+        true => it.escape_debug().to_string(),
+        false => it.to_string(),
+    }))
 }
 
 #[cfg(test)]

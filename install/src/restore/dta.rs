@@ -257,7 +257,10 @@ impl<'a> DtaRestore<'a> {
 
         print_heading(5, 5, "the unlock");
         confirm_hsm_takeover(&self.socket.status()?, restore.args.yes)?;
+        self.print_way_for_remote_holders();
         let unlock = GuidedUnlock {
+            instance,
+            is_remote: flags.remote_holders,
             socket: &self.socket,
             keys: &self.holders,
             shares: [self.shares()?, entries(&self.records_dir())?].concat(),
@@ -444,7 +447,28 @@ impl<'a> DtaRestore<'a> {
             print_wrapped("note: ", &note);
         }
 
+        self.print_way_for_remote_holders();
         restore.ask_consent()
+    }
+
+    /// Otherwise the prompt for a key file would be the first sign that the holders are expected here.
+    fn print_way_for_remote_holders(&self) {
+        let flags = self.flags;
+        if flags.remote_holders
+            || flags.new_hsm
+            || !self.holders.is_empty()
+            || !terminal_io::can_ask()
+        {
+            return;
+        }
+
+        let given = std::env::args_os().skip(1);
+        let given = Vec::from_iter(given.map(|word| base::paths::shell_quote(Path::new(&word))));
+        print_wrapped(
+            "",
+            "The holders unlock at this keyboard. If they are elsewhere, press Ctrl-C, and run:",
+        );
+        terminal_io::print_line(&format!("  dta {} --remote-holders", given.join(" ")));
     }
 
     fn print_backup(&self) {
@@ -467,6 +491,7 @@ impl<'a> DtaRestore<'a> {
             "authority id",
             self.backup.chain().authority_id().as_bytes(),
         );
+        print_hash("backup      ", &self.backup.sha256());
 
         let left_out = self.restore.configuration.left_out.iter();
         let left_out = Vec::from_iter(left_out.map(|one| format!("{:?}", one.path)));
@@ -688,7 +713,8 @@ impl<'a> DtaRestore<'a> {
             RestoredLogStart::Restore => print_wrapped(
                 "Next: ",
                 &format!(
-                    "each other holder who was not here runs `dta holder forget-log --holder-key FILE --authority {authority}`."
+                    "each holder who has not answered this unlock runs `dta holder forget-log --holder-key FILE --authority {authority}`, \
+                     or answers once in the holder's page without their checkpoint file."
                 ),
             ),
             RestoredLogStart::Recovery => self.print_steps_after_recovery(),

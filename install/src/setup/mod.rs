@@ -104,6 +104,23 @@ pub(crate) fn set_up_dta(
     )
 }
 
+/// The files of a D-TA whose operator has chosen nothing. A line that is in them is the same on every machine.
+pub(crate) fn standard_files(instance: &Instance) -> Vec<(PathBuf, String)> {
+    let inputs = DtaSetupInputs {
+        public_authority: "unnamed.invalid"
+            .to_owned()
+            .try_into()
+            .expect("a valid host name"),
+        listen: (Ipv6Addr::UNSPECIFIED, 443).into(),
+        module: PathBuf::new(),
+        token_label: String::new(),
+        pin: None,
+        certificate: None,
+    };
+    let anchor = instance.default_anchor_dir();
+    config_files(instance, &inputs, &anchor, &MonitorArgs::default())
+}
+
 /// Every non-secret file, with its text.
 fn config_files(
     instance: &Instance,

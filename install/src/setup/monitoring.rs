@@ -19,7 +19,7 @@ const ROLES: [ServerRole; 4] = [
     ServerRole::Console,
 ];
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct MonitorArgs {
     /// The address or network of a Prometheus on another machine, which may then read /health and /metrics; repeat for
     /// several. Earlier callers stay.

@@ -81,7 +81,7 @@ pub struct ReshareArgs {
 }
 
 /// The holders who are present, and their files.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct ReshareHolderArgs {
     /// A current share file; repeat for each current holder who consents.
     #[arg(long = "share", value_name = "FILE")]

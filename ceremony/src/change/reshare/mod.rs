@@ -19,6 +19,7 @@ pub(crate) mod testing;
 mod tests;
 mod verify;
 
-pub use guided::{GuidedReshareArgs, run_guided};
+pub(crate) use guided::received_files;
+pub use guided::{GuidedReshareArgs, Handover, run_guided};
 pub use holder::reshare::{NewShareMismatch, ReviewedReshare, decrypt_new_share, review_proposal};
 pub use verify::{ReshareDocuments, verify_reshare};

@@ -8,6 +8,9 @@ use audit::{
 
 use super::ReportPeriod;
 
+/// The holder with whom `dta init --remote-holders` begins, as the specification of the manifest names it.
+const TEMPORARY_HOLDER: &str = "temporary-init-holder";
+
 /// One of the four powers over a D-TA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Power {
@@ -48,7 +51,9 @@ impl PowerHistory {
         self.span = Some((self.span.map_or(time, |(first, _)| first), time));
 
         let changes_hsms = entry.is_one_of(&[EventName::HsmAdded, EventName::HsmRemoved]);
-        if (changes_hsms || entry.is_one_of(&PowerTracker::EVENTS))
+        let may_concern_handover =
+            entry.is_one_of(&[EventName::SealKeyDestroyed, EventName::CustomerAdded]);
+        if (changes_hsms || may_concern_handover || entry.is_one_of(&PowerTracker::EVENTS))
             && let Ok(event) = entry.event()
         {
             self.entries.push((entry.index, time, event));
@@ -61,6 +66,7 @@ impl PowerHistory {
         let mut tracker = PowerTracker::default();
         let mut rows = Power::ALL.map(PowerRow::new);
         let mut own_pins = HsmsWithOwnPin::default();
+        let mut handover = Handover::default();
 
         for (index, time, event) in &self.entries {
             // Anybody who can write to the disk can forge an unsigned entry.
@@ -70,6 +76,7 @@ impl PowerHistory {
 
             tracker.record_event(event);
             own_pins.record_event(event);
+            handover.record_event(*index, event, tracker.current());
             for row in &mut rows {
                 let change = row.update(tracker.current(), event);
                 if let Some(change) = change
@@ -80,7 +87,8 @@ impl PowerHistory {
             }
         }
 
-        let [_, recovery, admin, _] = &mut rows;
+        let [holders, recovery, admin, _] = &mut rows;
+        holders.caveat = handover.describe();
         recovery.caveat = recovery.has_former_shares.then(|| {
             "An earlier recovery quorum can still decrypt the backups that were made in its time.".to_owned()
         });
@@ -96,6 +104,59 @@ impl PowerHistory {
                 .map(|(_, last)| last)
                 .filter(|last| !period.ends_before(*last)),
         }
+    }
+}
+
+/// The time in which the operator alone could unlock a new D-TA, through its temporary holder.
+#[derive(Debug, Default)]
+struct Handover {
+    has_begun: bool,
+    /// The entry that records the destruction of the temporary seal key.
+    ended_at: Option<u64>,
+    /// The authority refuses customers in that time, so any shows that somebody has changed the program.
+    early_customers: Vec<String>,
+}
+
+impl Handover {
+    fn record_event(&mut self, index: u64, event: &AuditEvent, powers: &LoggedPowers) {
+        let mut holders = powers.holders.iter().flat_map(|set| &set.people);
+        let is_temporary = holders.any(|person| person.name == TEMPORARY_HOLDER);
+        self.has_begun |= is_temporary;
+        if !self.has_begun || self.ended_at.is_some() {
+            return;
+        }
+
+        match event {
+            AuditEvent::CustomerAdded(change) => self.early_customers.push(change.customer.clone()),
+            AuditEvent::SealKeyDestroyed { reason, .. }
+                if !is_temporary && reason == "superseded" =>
+            {
+                self.ended_at = Some(index);
+            }
+            _ => {}
+        }
+    }
+
+    fn describe(&self) -> Option<String> {
+        if !self.has_begun {
+            return None;
+        }
+
+        let end = match self.ended_at {
+            Some(index) => format!("whose share is void since entry {index}"),
+            None => "whose share is NOT VOID yet".to_owned(),
+        };
+        let customers = match self.early_customers.as_slice() {
+            [] => "No customer was added before that.".to_owned(),
+            names => format!(
+                "The operator may know the master secrets of these customers, who were ADDED BEFORE that: {}.",
+                names.join(", ")
+            ),
+        };
+        Some(format!(
+            "The operator initialised this D-TA alone, with a temporary holder {end}. {customers} Ask the holders \
+             whether their shares have passed an unlock or a drill, and check the HSM yourself."
+        ))
     }
 }
 

@@ -135,8 +135,15 @@ impl<'a> ProposedReshare<'a> {
 
         let tagged = self.check_own_entries(holder)?;
 
-        // Consent hands power to the plan's keys, so a holder who gives it must first confirm each new one.
-        let to_confirm = if old_share.is_some() {
+        // Consent hands power to the plan's keys, so a holder who gives it must first confirm each new one. In a
+        // handover, the operator's consent proves nothing, so each new unlock holder does that.
+        let mut vouches = old_share.is_some();
+        if self.is_handover() {
+            self.check_handover()?;
+            let mut unlock = self.plan.unlock.holders.iter();
+            vouches = unlock.any(|entry| entry.sign_key == holder.public().sign_key);
+        }
+        let to_confirm = if vouches {
             self.unknown_key_owners(holder.public())
         } else {
             Vec::new()
@@ -243,7 +250,7 @@ impl<'a> ProposedReshare<'a> {
 }
 
 impl<'a> UnconfirmedReshareRole<'a> {
-    /// The people whose fingerprints the holder must type. A holder who does not consent types none.
+    /// The people whose fingerprints the holder must type. Outside a handover, only a holder who consents types any.
     #[must_use]
     pub fn to_confirm(&self) -> &[ClaimedKeyOwner] {
         &self.to_confirm

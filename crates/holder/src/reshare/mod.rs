@@ -1,6 +1,7 @@
 //! A holder's side of a reshare: an old holder consents, a new holder takes and confirms a share, and a continuing
 //! holder does both. `operator_protocol::change::reshare` has the protocol.
 
+mod handover;
 mod holder_role;
 mod one_time_key;
 mod privilege_changes;

@@ -16,6 +16,9 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     } = proposed;
     let current = request.chain.current();
     let mut notes = Vec::new();
+    if proposed.is_handover() {
+        notes.extend(proposed.handover_lines());
+    }
 
     for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
         notes.extend(threshold_note(change));

@@ -14,6 +14,8 @@ const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answer
 const NO_SHARE_WARNING: &str =
     "No share of yours was checked, so this tool cannot verify that the manifest is genuine.";
 const OLDER_SET_WARNING: &str = "Your share was created by an earlier release, so it cannot be used to verify that the manifest is genuine.";
+const NEW_LOG_WARNING: &str = "The D-TA has lost its audit log, and has begun A NEW LOG. By answering, you accept it in \
+     place of the old one.";
 /// Two holders who are both warned would read the same false fingerprint out to each other.
 const COMPARE_ADVICE: &str = "Compare the manifest's fingerprint with your notes, or ask a holder who does not get this warning to confirm it.";
 
@@ -91,6 +93,9 @@ impl VerifiedSession<'_> {
                 "Nothing has changed since your last answer.",
             ));
         }
+        if let Some(restore) = self.session().restored_from {
+            lines.push(ReviewLine::hash("backup   ", restore.backup.as_bytes()));
+        }
         if !self.is_attested() {
             lines.push(ReviewLine::hash(
                 "manifest ",
@@ -107,11 +112,16 @@ impl VerifiedSession<'_> {
         let session = self.session();
         let mut notes = Vec::from_iter(self.foreign_recipient.map(|entry| entry.to_string()));
 
-        if let Some(made) = session.restored_from {
+        if let Some(restore) = session.restored_from {
             notes.push(format!(
-                "This machine was RESTORED from a backup of {made}. The unlock gives it the HSM, and the D-TA's \
-                 other machines stop working. Answer only if you know that they are shut down for good."
+                "This machine was RESTORED from a backup of {}, so later changes are undone. The unlock gives it the \
+                 HSM, and the D-TA's other machines stop working. Answer only if you know that they are shut down for \
+                 good, and the operator has read you the backup's fingerprint below.",
+                restore.made
             ));
+            if restore.new_log {
+                notes.push(NEW_LOG_WARNING.to_owned());
+            }
         }
 
         match self.comparison {
@@ -193,7 +203,11 @@ impl Signable for AnswerableSession<'_> {
     }
 
     fn question(&self) -> &'static str {
-        match self.verified().session().purpose {
+        let session = self.verified().session();
+        match session.purpose {
+            _ if session.restored_from.is_some() => {
+                "Do you confirm this backup, and give your share?"
+            }
             SessionPurpose::Drill => "Give your share for a drill?",
             _ => "Give your share?",
         }

@@ -16,7 +16,7 @@ use quorum::{
 };
 
 use super::checkpoint_file::{HolderCheckpointFile, ManifestComparison, NodeSelfReport};
-use super::log_rollback;
+use super::log_rollback::{self, LogRollbackError};
 use super::refusal::SessionRefusal;
 use crate::HolderAgreement;
 use crate::key_fingerprint::ForeignRecipientWarning;
@@ -69,6 +69,7 @@ pub struct VerifiedSession<'a> {
     previous_set: Option<&'a HolderSet>,
     pub(super) evidence: ChainEvidence,
     pub(super) foreign_recipient: Option<ForeignRecipientWarning>,
+    replaced_log: Option<LogRollbackError>,
 }
 
 /// What the holder has supplied, besides a checkpoint file, that tells the true manifest chain from a false one.
@@ -252,7 +253,14 @@ pub fn verify_session(
         Some(hash) if !log_rollback::recovered_since(chain, hash) => seen.log_of(id),
         _ => None,
     };
-    log_rollback::compare(expected, incoming.session.session.checkpoint)?;
+
+    // A restore may have lost the log. The request must say so, and only a person can then accept the new one.
+    let session = &incoming.session.session;
+    let replaced_log = match log_rollback::compare(expected, session.checkpoint) {
+        Ok(()) => None,
+        Err(error) if session.restored_from.is_some_and(|restore| restore.new_log) => Some(error),
+        Err(error) => return Err(error.into()),
+    };
 
     // Otherwise the token of an HSM whose addition was signed, but aborted, could ask for shares.
     check_committed(chain)?;
@@ -263,6 +271,7 @@ pub fn verify_session(
         previous_set: before,
         evidence: ChainEvidence::Nothing,
         foreign_recipient: None,
+        replaced_log,
     })
 }
 
@@ -321,6 +330,11 @@ fn check_document(incoming: &IncomingSession<'_>) -> Result<(), SessionRefusal> 
             .ok()
         })
         .ok_or(SessionRefusal::NotSigned)?;
+
+    // Only an unlock asks the holder about a restore.
+    if session.restored_from.is_some() && session.purpose != SessionPurpose::Unlock {
+        return Err(SessionRefusal::NotOfThisManifest("restore"));
+    }
 
     // A holder who means to take part in a drill must not unlock the D-TA instead.
     if session.purpose != incoming.purpose {
@@ -409,6 +423,13 @@ impl<'a> VerifiedSession<'a> {
             ChainEvidence::Share => chain.is_pinned() || is_in_history,
             ChainEvidence::Plan => true,
         }
+    }
+
+    /// How the log shown contradicts the holder's record, if a restore has announced a new log. An answer accepts that
+    /// log, so a script must not give one.
+    #[must_use]
+    pub fn replaced_log(&self) -> Option<LogRollbackError> {
+        self.replaced_log
     }
 
     /// The session of a reshare, for a holder who brings no share.

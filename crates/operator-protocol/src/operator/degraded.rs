@@ -39,6 +39,8 @@ pub enum AuthorityCondition {
     },
     /// A change is committed, and its retired seal key stays until the change is off-site.
     SealKeyAwaitsBackup,
+    /// The temporary holder of `dta init` has a share, or a seal key of that time still exists.
+    TemporaryHolder,
     TilesNotWritten {
         reason: String,
     },
@@ -126,6 +128,12 @@ impl AuthorityCondition {
                 "the last reshare or removal of an HSM is not off-site, so its old seal key is kept, and the old \
                  shares still decrypt the earlier backups",
                 "fix the off-site backup, and run `dta backup`. Until then, the holders keep their old shares too",
+            ),
+            Self::TemporaryHolder => DegradedReport::new(
+                kind,
+                Fail,
+                "the share of the operator's temporary holder is not void yet, so this D-TA refuses customers",
+                "run `dta init NAME` again in the directory where it began; it says who has to do what",
             ),
             Self::TilesNotWritten { reason } => DegradedReport::new(
                 kind,

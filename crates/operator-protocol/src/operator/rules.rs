@@ -7,6 +7,8 @@ use super::OperatorOp;
 pub struct OperationRules {
     pub caller: PermittedCaller,
     pub precondition: OperationPrecondition,
+    /// Whether the operation is refused while the operator alone can unlock the D-TA, through its temporary holder.
+    pub needs_real_holders: bool,
     pub effect: OperationEffect,
     /// Whether the answer waits until the proxies have the new snapshot, so that the very next request sees it.
     pub waits_for_proxies: bool,
@@ -74,6 +76,7 @@ impl OperatorOp {
         const PLAIN: OperationRules = OperationRules {
             caller: PermittedCaller::Operator,
             precondition: OperationPrecondition::FilesInPlace,
+            needs_real_holders: false,
             effect: OperationEffect::Other,
             waits_for_proxies: false,
             backup: BackupNeed::None,
@@ -97,6 +100,7 @@ impl OperatorOp {
             },
             Self::LogKey { .. } => OperationRules {
                 precondition: OperationPrecondition::Unlocked,
+                needs_real_holders: true,
                 effect: OperationEffect::Discloses,
                 ..PLAIN
             },
@@ -131,11 +135,15 @@ impl OperatorOp {
             | Self::ReshareKey { .. }
             | Self::ReshareConfirm { .. }
             | Self::ReshareConfirmDomain { .. }
-            | Self::ReshareWaive { .. }
-            | Self::HsmOpen { .. }
             | Self::HsmGet {}
             | Self::HsmSign { .. } => OperationRules {
                 precondition: OperationPrecondition::ChangeStep,
+                ..PLAIN
+            },
+            // The temporary holder alone could excuse a real holder, or add an HSM of the operator's own.
+            Self::ReshareWaive { .. } | Self::HsmOpen { .. } => OperationRules {
+                precondition: OperationPrecondition::ChangeStep,
+                needs_real_holders: true,
                 ..PLAIN
             },
             Self::ReshareCommit { .. } | Self::HsmCommit { .. } => OperationRules {
@@ -185,6 +193,7 @@ impl OperationRules {
         Self {
             caller: PermittedCaller::Operator,
             precondition: OperationPrecondition::Unlocked,
+            needs_real_holders: effect == OperationEffect::Grants,
             effect,
             waits_for_proxies: true,
             backup: BackupNeed::AfterChange,

@@ -145,6 +145,18 @@ pub struct SessionLogCheckpoint {
     pub root: Hex<32>,
 }
 
+/// The restore that a machine's first unlock completes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AnnouncedRestore {
+    /// SHA-256 of the backup.
+    pub backup: Hex<32>,
+    /// When the backup was made.
+    pub made: Timestamp,
+    /// Whether the audit log was lost, and begins anew with this restore.
+    pub new_log: bool,
+}
+
 /// An authority's request to its holders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -170,9 +182,9 @@ pub struct SessionDocument {
     /// The checkpoint as a signed note (c2sp.org/tlog-checkpoint), which a holder can keep as evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// For the first unlock of a restored machine: when its backup was made. A tool that cannot show this refuses it.
+    /// For the first unlock of a restored machine. A tool that cannot show this refuses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restored_from: Option<Timestamp>,
+    pub restored_from: Option<AnnouncedRestore>,
     /// SHA-256 of the running program, as it reports itself.
     pub binary: Hex<32>,
     /// SHA-256 of its configuration, as it reports itself.

@@ -19,8 +19,9 @@ pub mod share_encryption;
 mod state_machine;
 
 pub use document::{
-    MAX_SESSION_LEN, ParseSessionError, SESSION_PURPOSE, SessionDocument, SessionHash, SessionId,
-    SessionLogCheckpoint, SessionPurpose, SignedSession, UnknownSessionPurpose,
+    AnnouncedRestore, MAX_SESSION_LEN, ParseSessionError, SESSION_PURPOSE, SessionDocument,
+    SessionHash, SessionId, SessionLogCheckpoint, SessionPurpose, SignedSession,
+    UnknownSessionPurpose,
 };
 pub use envelope::{ENVELOPE_PURPOSE, MAX_ENVELOPE_LEN, ParseEnvelopeError, ShareEnvelope};
 #[cfg(feature = "texts")]

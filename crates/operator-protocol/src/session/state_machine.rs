@@ -14,7 +14,8 @@ use quorum::{
 };
 
 use super::document::{
-    SessionDocument, SessionHash, SessionLogCheckpoint, SessionPurpose, SignedSession,
+    AnnouncedRestore, SessionDocument, SessionHash, SessionLogCheckpoint, SessionPurpose,
+    SignedSession,
 };
 use super::envelope::ShareEnvelope;
 use super::share_encryption::SessionKey;
@@ -40,8 +41,8 @@ pub struct SessionParams<'a> {
     pub checkpoint: Option<SessionLogCheckpoint>,
     /// The checkpoint's signed note.
     pub note: Option<String>,
-    /// When the backup was made, if this session unlocks a restored machine.
-    pub restored_from: Option<Timestamp>,
+    /// Set if this session unlocks a restored machine.
+    pub restored_from: Option<AnnouncedRestore>,
     /// SHA-256 of the running program.
     pub binary: [u8; 32],
     /// SHA-256 of its configuration.

@@ -19,7 +19,7 @@ use super::last_plan;
 use crate::cli::plan_file::read_public_files;
 
 // What a reshare changes. A doc comment would become the command's help.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct HolderChangeArgs {
     /// A holder who leaves; repeat for several.
     #[arg(long, value_name = "NAME")]

@@ -99,6 +99,23 @@ pub(super) fn used_by(transcript: &ReshareTranscript) -> Vec<PathBuf> {
 
 /// Every file that has an answer to a reshare, whole or damaged. Holders and mail programs choose the names.
 fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
+    let mut answers = Vec::new();
+    for (file, text) in received_files() {
+        match ReshareAnswer::from_armour(&text) {
+            Err(ReshareAnswerError::Armour(
+                ArmourError::NoBegin(_)
+                | ArmourError::OtherKind { .. }
+                | ArmourError::NotText(_)
+                | ArmourError::TooLong(_),
+            )) => {}
+            answer => answers.push((file, answer)),
+        }
+    }
+    answers
+}
+
+/// The files in the current directory that may be answers, each with its content.
+pub(crate) fn received_files() -> impl Iterator<Item = (PathBuf, zeroize::Zeroizing<Vec<u8>>)> {
     let mut names = Vec::from_iter(
         entries(Path::new("."))
             .unwrap_or_default()
@@ -112,22 +129,10 @@ fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
     });
     names.sort();
 
-    let mut answers = Vec::new();
-    for file in names {
-        let Ok(text) = files::read(&file, MAX_ARMOUR_LEN as u64) else {
-            continue;
-        };
-        match ReshareAnswer::from_armour(&text) {
-            Err(ReshareAnswerError::Armour(
-                ArmourError::NoBegin(_)
-                | ArmourError::OtherKind { .. }
-                | ArmourError::NotText(_)
-                | ArmourError::TooLong(_),
-            )) => {}
-            answer => answers.push((file, answer)),
-        }
-    }
-    answers
+    names.into_iter().filter_map(|file| {
+        let text = files::read(&file, MAX_ARMOUR_LEN as u64).ok()?;
+        Some((file, text))
+    })
 }
 
 /// The name of a regular file. `None` for a hidden one, and for a name that would send control characters to the terminal.

@@ -6,6 +6,7 @@
 
 mod completed;
 mod draft;
+mod handover;
 mod inbox;
 mod last_plan;
 mod next_steps;
@@ -30,6 +31,8 @@ use wire::ProblemType;
 
 use self::completed::CompletedPlan;
 use self::draft::HolderChangeArgs;
+pub use self::handover::Handover;
+pub(crate) use self::inbox::received_files;
 use self::workspace::ReshareFiles;
 use super::command::{ReshareArgs, ReshareHolderArgs};
 use super::{in_person, submit};
@@ -76,6 +79,7 @@ pub fn run_guided(args: GuidedReshareArgs, back_up: fn()) -> Result {
     let files = ReshareFiles::for_next_epoch(&chain);
     let guide = GuidedReshare {
         command: command_line(&args.socket),
+        next_run: command_line(&args.socket),
         steps: ReshareArgs::for_steps(files.out.clone(), args.off_site, args.people, args.socket),
         change: args.change,
         yes: args.yes,
@@ -100,8 +104,10 @@ fn command_line(socket: &OperatorSocketArgs) -> String {
 }
 
 struct GuidedReshare {
-    /// What the operator types for the next run.
+    /// `dta reshare`, for this D-TA.
     command: String,
+    /// What the operator types when the people have answered.
+    next_run: String,
     steps: ReshareArgs,
     change: HolderChangeArgs,
     yes: bool,
@@ -126,18 +132,7 @@ impl GuidedReshare {
             self.write_plan()?;
         }
 
-        let (plan, open) = self.join_or_open()?;
-        if self.files.write_request(&open.request)? {
-            print_diagnostic(
-                "note: ",
-                "the earlier request has ended, because it expired or was aborted, or the D-TA was locked or restarted. \
-                 Every holder must answer the new request, and destroy any share that the earlier one gave them.",
-            );
-        }
-
-        let refused = inbox::submit_answers(&self.steps.socket, &open.request)?;
-        next_steps::print_not_counted(&refused);
-        let mut open = self.refresh(&open)?;
+        let (plan, mut open) = self.collect_answers()?;
 
         let mut key_files = Vec::new();
         if open.progress.missing.is_some() && self.are_holders_present(&open)? {
@@ -153,6 +148,22 @@ impl GuidedReshare {
             ));
         }
         self.commit(&open, &key_files)
+    }
+
+    /// Opens the reshare unless it is open, writes its request, and submits the answers in this directory.
+    fn collect_answers(&self) -> Result<(CeremonyPlan, OpenReshare)> {
+        let (plan, open) = self.join_or_open()?;
+        if self.files.write_request(&open.request)? {
+            print_diagnostic(
+                "note: ",
+                "the earlier request has ended, because it expired or was aborted, or the D-TA was locked or restarted. \
+                 Every holder must answer the new request, and destroy any share that the earlier one gave them.",
+            );
+        }
+
+        let refused = inbox::submit_answers(&self.steps.socket, &open.request)?;
+        next_steps::print_not_counted(&refused);
+        Ok((plan, self.refresh(&open)?))
     }
 
     /// Whether the operator has run the command once too often, rather than to begin another reshare.
@@ -250,12 +261,7 @@ impl GuidedReshare {
             Err(too_few) => {
                 refused.extend(too_few.bad.iter().map(ToString::to_string));
                 next_steps::print_not_counted(&refused);
-                return Err(next_steps::wait_for_approvers(
-                    &plan,
-                    &too_few,
-                    &self.files,
-                    &self.command,
-                ));
+                return Err(next_steps::wait_for_approvers(&plan, &too_few, self));
             }
         };
         refused.extend(approved.rejected().iter().map(ToString::to_string));

@@ -9,12 +9,13 @@ use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::operator::AcceptedShare;
 use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::temporary_holder;
 use quorum::{Manifest, SetKind};
 use serde_json::json;
 
-use super::OpenReshare;
 use super::completed::CompletedPlan;
 use super::workspace::ReshareFiles;
+use super::{GuidedReshare, OpenReshare};
 use crate::change::progress_display::has_answered;
 use crate::change::reshare::attendance::has_confirmed;
 use crate::cli::plan_file::print_notices;
@@ -52,9 +53,14 @@ pub(super) fn print_not_counted(lines: &[String]) {
 pub(super) fn wait_for_approvers(
     plan: &CeremonyPlan,
     too_few: &TooFewApprovals,
-    files: &ReshareFiles,
-    command: &str,
+    reshare: &GuidedReshare,
 ) -> Error {
+    let GuidedReshare {
+        files,
+        command,
+        next_run,
+        ..
+    } = reshare;
     let approvers = plan
         .approval
         .iter()
@@ -74,13 +80,15 @@ pub(super) fn wait_for_approvers(
         ),
     );
     print_line(&format!("  dta ceremony approve {shown} --holder-key KEY"));
-    print_wrapped(
-        "",
-        &format!(
-            "If the approvers are lost, run `{command} --cancel`. Then begin again with --approver-pub for each new \
-             approver, or with --no-approvers. Every holder must approve that plan."
-        ),
-    );
+    if !temporary_holder::is_in(reshare.chain.current()) {
+        print_wrapped(
+            "",
+            &format!(
+                "If the approvers are lost, run `{command} --cancel`. Then begin again with --approver-pub for each new \
+                 approver, or with --no-approvers. Every holder must approve that plan."
+            ),
+        );
+    }
 
     output::waiting(
         AwaitedParty::Approvers,
@@ -93,7 +101,7 @@ pub(super) fn wait_for_approvers(
         ),
     )
     .remedy_is(format!(
-        "put their .approval files into this directory, and run `{command}` again"
+        "put their .approval files into this directory, and run `{next_run}` again"
     ))
 }
 
@@ -197,7 +205,13 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
         ),
     );
     print_line(&format!("  dta answer {request}"));
-    if missing.consents_needed > 0 {
+    if temporary_holder::is_in(open.request.chain.current()) {
+        print_wrapped(
+            "",
+            "They have no share to choose yet. Each holder types the other people's fingerprints, so let everybody \
+             read theirs out in one call. Never relay a fingerprint.",
+        );
+    } else if missing.consents_needed > 0 {
         print_wrapped(
             "",
             "Whoever consents must hear each newcomer's fingerprint from that person. Never relay a fingerprint.",

@@ -1,0 +1,54 @@
+//! The reshare in which a new D-TA's temporary holder hands it over to the real holders.
+//!
+//! Only the operator has consented to it, and nobody has witnessed the genesis. So the new holders make the checks that
+//! consenting holders make in any other reshare, and accept nothing that the operator has set up beside the one share.
+
+use base::Result;
+use base::error::refused;
+use operator_protocol::temporary_holder;
+
+use super::ProposedReshare;
+use crate::ReviewLine;
+
+const NOTICE: &str = "FIRST CEREMONY: the operator has set this D-TA up alone, and now hands it over. Write down its \
+    authority id. You know that it is yours only when your share has passed an unlock or a drill.";
+
+impl ProposedReshare<'_> {
+    pub(super) fn is_handover(self) -> bool {
+        temporary_holder::is_in(self.request.chain.current())
+    }
+
+    /// Refuses a handover after which the operator would keep a power.
+    pub(super) fn check_handover(self) -> Result<()> {
+        let chain = &self.request.chain;
+        let genesis = chain.current();
+        let temporary = genesis.unlock.roster();
+
+        // The reshare would carry a second HSM or a recovery quorum over, and keys in force need no fingerprint.
+        let is_bare = chain.manifests().len() == 1
+            && temporary.len() == 1
+            && genesis.sets().count() == 1
+            && genesis.hsm_keys.len() == 1
+            && genesis.node_keys.len() == 1;
+        let stays = self.plan.holders().any(|entry| {
+            entry.name.as_str() == temporary_holder::NAME || entry.sign_key == temporary[0].sign_key
+        });
+
+        let what = match (is_bare, stays) {
+            (true, false) => return Ok(()),
+            (false, _) => {
+                "the operator has given this new D-TA more than one temporary holder and one HSM"
+            }
+            (true, true) => "the plan gives the operator's temporary holder a new share",
+        };
+        Err(refused(what).remedy_is("do not answer; call the other holders"))
+    }
+
+    pub(super) fn handover_lines(self) -> [ReviewLine; 2] {
+        let authority = self.request.chain.authority_id();
+        [
+            ReviewLine::note(NOTICE),
+            ReviewLine::hash("authority", authority.as_bytes()),
+        ]
+    }
+}
