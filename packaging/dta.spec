@@ -8,7 +8,7 @@ AutoReqProv: no
 Requires: glibc >= %{dta_libc}, libgcc, systemd, findutils, util-linux
 Requires(post): coreutils, diffutils, grep, systemd
 Requires(preun): systemd
-Recommends: openssl, softhsm
+Recommends: openssl, softhsm, strace
 
 # The files stay byte for byte those of the Debian package: the audit log names the authority by its hash.
 %global __os_install_post %{nil}

@@ -413,6 +413,9 @@ fn check_config<T: ReloadableConfig>(path: PathBuf) -> Result {
 
 fn run_hsm(config: &Path, last_try: hsm::LastPinAttemptPolicy) -> Result {
     hsm::adopt_environment(config)?;
+    if install::is_library_probe() {
+        return install::serve_library_probe(config);
+    }
     server_support::process::init_server(server_support::config_reload::log_changed_keys(config))?;
     Ok(hsm::run_process(config, last_try)?)
 }

@@ -55,6 +55,9 @@ needs "the right to trace a child process" 'strace true' \
 needs "the right to mount a file system (CAP_SYS_ADMIN)" 'unshare --mount mount -t tmpfs none /tmp' \
   '(package(audit) & test(/^disk::/))'
 
+needs "root, with the rights to mount and to trace" '[ $EUID = 0 ] && unshare --mount mount -t tmpfs none /tmp && strace true' \
+  the_group_that_a_library_is_denied_
+
 needs "the right to create a PID namespace (CAP_SYS_ADMIN)" 'unshare --pid --fork true' \
   _own_pid_namespaces
 

@@ -129,19 +129,28 @@ pub(crate) fn service_command(
     let text = settings.to_private_toml(&directory.path().join(SOCKET));
     fs::write(&file, text).map_err(|e| io_error(&file, &e))?;
 
-    let mut command = Command::new(exe);
     if let Some((uid, gid)) = user {
         for path in [&file, directory.path()] {
             std::os::unix::fs::chown(path, Some(uid), Some(gid)).map_err(|e| io_error(path, &e))?;
         }
-        command = as_user(exe, uid, gid);
     }
+
+    let mut command = command_as_service(exe, user, config);
     command.args(["hsm", "--config"]).arg(file);
+    Ok((command, directory))
+}
+
+/// Runs `program` with this user and group id, if any, and with the variables from the `hsm.env` beside `config`.
+pub fn command_as_service(program: &Path, user: Option<(u32, u32)>, config: &Path) -> Command {
+    let mut command = match user {
+        Some((uid, gid)) => as_user(program, uid, gid),
+        None => Command::new(program),
+    };
 
     // The caller's supervisor does not supervise the child.
     command.env_remove("NOTIFY_SOCKET");
     crate::environment::apply_to(&mut command, config);
-    Ok((command, directory))
+    command
 }
 
 /// Runs `exe` as another user. The variables that name root or root's private directories would mislead a vendor's

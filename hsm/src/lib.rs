@@ -41,7 +41,7 @@ mod security_officer;
 pub mod server;
 mod token;
 
-pub use child_process::{HsmChildProcess, LIFETIME_VARIABLE};
+pub use child_process::{HsmChildProcess, LIFETIME_VARIABLE, command_as_service};
 pub use config::Config;
 pub use environment::adopt_environment;
 pub use hsm_client::{
@@ -53,6 +53,7 @@ pub use new_token::create_software_token;
 pub use pin::{HsmPin, HsmPinSource};
 pub use security_officer::{SecurityOfficer, SecurityOfficerSession};
 pub use server::run_process;
+pub use token::open_token;
 
 /// With exactly this prefix, [`HsmClient::list_keys`] lists the data objects in which D-TAs keep their checkpoints.
 pub const CHECKPOINT_PREFIX: &str = "dta-log-";

@@ -15,6 +15,7 @@ mod certificate;
 mod dev;
 mod doctor;
 mod guided;
+mod hsm_library;
 mod hsms;
 mod login_selector;
 mod ping;
@@ -38,6 +39,7 @@ pub use guided::{
     CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, JoinAndWaitArgs, accept, initialise,
     join, run_login, untracked_old_customers,
 };
+pub use hsm_library::{is_library_probe, serve_library_probe};
 pub use ping::{PingArgs, ping};
 pub use reclaim::{HsmReclaimArgs, reclaim};
 pub use remove::{RemovalRecord, RemoveArgs, remove};

@@ -1,4 +1,4 @@
-//! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
+//! Collects the inputs of a setup from flags or prompts. No configuration is written until all are known.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -21,15 +21,18 @@ use crate::certificate::{
     CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig,
     ensure_issued_by_named_ca, read_cas, read_supplied_identity,
 };
+use crate::hsm_library::{self, LibraryAccess};
 use crate::setup::monitoring::MonitorArgs;
 
 /// The flags of `dta setup` that only a D-TA takes.
-const DTA_FLAGS: [&str; 6] = [
+const DTA_FLAGS: [&str; 8] = [
     "public_authority",
     "softhsm",
     "module",
     "token_label",
     "pin_file",
+    "groups",
+    "writable",
     "anchor_dir",
 ];
 
@@ -81,7 +84,7 @@ pub(crate) struct DtaSetupArgs {
     #[arg(long, value_name = "HOST", value_parser = parse_public_authority)]
     pub(crate) public_authority: Option<PublicUrlAuthority>,
     /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
-    #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
+    #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file", "groups", "writable"])]
     softhsm: bool,
     /// The PKCS#11 library of your HSM.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
@@ -92,6 +95,8 @@ pub(crate) struct DtaSetupArgs {
     /// A file of mode 0600 with the token's user PIN. It is copied.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
+    #[command(flatten)]
+    access: LibraryAccess,
     /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
     #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
     pub(crate) anchor_dir: Option<PathBuf>,
@@ -213,12 +218,10 @@ impl DtaSetupArgs {
             for (flag, key, given) in token {
                 instance.ensure_setting(flag, given, ServerRole::Hsm, key)?;
             }
-            return ensure_same_file_content(
-                "--pin-file",
-                self.pin_file.as_deref(),
-                &instance.etc("pin"),
-            );
+            ensure_same_file_content("--pin-file", self.pin_file.as_deref(), &instance.etc("pin"))?;
+            return self.access.grant(instance);
         }
+        self.access.grant(instance)?;
 
         let given = token.into_iter().filter(|(.., given)| given.is_some());
         instance.update_settings(
@@ -242,14 +245,9 @@ impl DtaSetupArgs {
         instance: &Instance,
         listener: &ListenArgs,
     ) -> Result<DtaSetupInputs> {
-        let public_authority = flag_or_prompt(
-            self.public_authority.clone(),
-            "host name that customers call, with :PORT unless 443: ",
-            HOST,
-            parse_public_authority,
-        )?;
-
-        let module = match self.token_label.is_some() || self.pin_file.is_some() {
+        let names_a_token =
+            self.token_label.is_some() || self.pin_file.is_some() || !self.access.is_empty();
+        let module = match names_a_token {
             true => Some(flag_or_prompt(
                 self.module.clone(),
                 "PKCS#11 library of the HSM: ",
@@ -265,18 +263,30 @@ impl DtaSetupArgs {
         };
 
         let (module, token_label, pin) = match module {
-            Some(module) => (
-                module,
-                flag_or_prompt(
+            Some(module) => {
+                let label = flag_or_prompt(
                     self.token_label.clone(),
                     "label of the token: ",
                     HSM,
                     parse_token_label,
-                )?,
-                Some(read_pin(self.pin_file.as_deref())?),
-            ),
+                )?;
+
+                // The HSM is the likeliest obstacle, so it is tried before the operator types anything else.
+                self.access.grant(instance)?;
+                if listener.is_guided {
+                    hsm_library::ensure_usable(instance, &module, &label)?;
+                }
+                (module, label, Some(read_pin(self.pin_file.as_deref())?))
+            }
             None => (softhsm_module()?, format!("dta-{}", instance.name), None),
         };
+
+        let public_authority = flag_or_prompt(
+            self.public_authority.clone(),
+            "host name that customers call, with :PORT unless 443: ",
+            HOST,
+            parse_public_authority,
+        )?;
 
         let certificate = listener.certificate(instance, ServerRole::Proxy)?;
         let listen =

@@ -22,6 +22,11 @@ pub(crate) const START_WITH_VARIABLE: &str = "DTA_START_WITH";
 /// How long a service that systemd has started may take to answer.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Whether the instance's services run in containers.
+pub(crate) fn is_in_containers(instance: &Instance) -> bool {
+    std::env::var_os(START_WITH_VARIABLE).is_some() && !instance.has_systemd()
+}
+
 /// One run of this program.
 pub(crate) struct DtaSubprocess(Command);
 

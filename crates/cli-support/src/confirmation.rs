@@ -19,6 +19,7 @@ pub const CONSENT: RequiredInput = RequiredInput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter)]
 pub enum Question {
     // A D-TA.
+    GrantHsmAccess,
     Initialise,
     AcceptCustomer,
     RetireKey,
@@ -66,6 +67,7 @@ impl Question {
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
+            Self::GrantHsmAccess => "Give the HSM's service this access?",
             Self::Initialise => "Initialise the D-TA with this plan?",
             Self::AcceptCustomer => {
                 "Has the requester confirmed this fingerprint, and do you accept?"
@@ -126,6 +128,7 @@ impl Question {
             Self::DeclareHsmGone => "--yes SERIAL",
             Self::RemoveInstance => "--yes with the instance's name",
             Self::DrillOwnCopy => "--own-copy",
+            Self::GrantHsmAccess => "--hsm-group or --hsm-writable as shown above",
             _ => "--yes",
         }
     }

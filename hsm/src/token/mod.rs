@@ -23,6 +23,8 @@ mod softhsm;
 mod tests;
 mod timed_mutex;
 
+pub use pkcs11_module::open_token;
+
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

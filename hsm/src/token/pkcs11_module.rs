@@ -232,6 +232,28 @@ impl Pkcs11Module {
     }
 }
 
+/// Loads the library into this process, and opens a session with the token, without logging in.
+///
+/// # Errors
+/// Those that `dta hsm` would meet before it needs the PIN. Several tokens with the label are no error, because the
+/// operator can choose among them later.
+pub fn open_token(config: &crate::Config) -> Result<(), HsmError> {
+    let mut module = Pkcs11Module::load(&config.module)?;
+    module.start()?;
+
+    let opened = module
+        .find_token(&config.token_label, config.token_serial.as_deref())
+        .and_then(|(slot, _)| Ok(module.pkcs11.open_rw_session(slot).map(drop)?));
+    module.stop();
+    // Some libraries crash when unloaded.
+    std::mem::forget(module);
+
+    match opened.map_err(|fault| fault.into_error(None)) {
+        Err(HsmError::AmbiguousToken { .. }) => Ok(()),
+        opened => opened,
+    }
+}
+
 /// The algorithms that a new node key may have, the preferred one first.
 pub(super) fn node_key_algs(mechanisms: &[MechanismType]) -> Vec<HsmNodeKeyAlgorithm> {
     let has = |needed: [MechanismType; 2]| needed.iter().all(|m| mechanisms.contains(m));

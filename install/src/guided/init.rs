@@ -32,6 +32,7 @@ use super::plan::{CeremonyPlanner, ParticipantArgs};
 use super::remote_holders::TemporaryHolder;
 use crate::backup::{self, VKEY_FILE};
 use crate::doctor::FindingLevel;
+use crate::hsm_library::{self, LibraryAccess};
 use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::set_up_dta;
 use crate::setup_args::{DtaSetupArgs, ListenArgs};
@@ -172,7 +173,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
 /// What a run can change on a machine, apart from its backups.
 #[derive(PartialEq)]
 struct MachineState {
-    /// The hash of each file in the instance's directory.
+    /// The hash of each file in the instance's directory, and of the library's drop-in.
     files: Vec<(PathBuf, Option<base::Hash>)>,
     authority: Option<AuthorityState>,
     /// What systemd says about the units.
@@ -266,6 +267,7 @@ impl<'a> GuidedInit<'a> {
 
     fn observe(&self) -> Result<MachineState> {
         let mut files = entries(&self.instance.config_dir()).unwrap_or_default();
+        files.push(LibraryAccess::file(self.instance));
         files.sort();
         let with_hash = |file: PathBuf| {
             let content = files::read(&file, MAX_FILE_LEN).ok();
@@ -304,6 +306,9 @@ impl<'a> GuidedInit<'a> {
             self.apply_flags(false)?;
             let directory = self.instance.config_dir();
             terminal_io::print_line(&format!("It is set up in {}.", directory.display()));
+            if !self.instance.etc("softhsm2.conf").exists() {
+                hsm_library::ensure_configured_usable(self.instance)?;
+            }
         } else {
             set_up_dta(self.instance, &self.args.dta, &self.args.listener)?;
         }

@@ -6,6 +6,7 @@ use base::Result;
 use base::error::usage;
 use cli_support::{BY_PATH_HEADING, InstanceArgs, parse_unit_safe_path};
 
+use crate::hsm_library::LibraryAccess;
 use crate::setup_args::{CertificateArgs, existing_file, parse_token_label};
 
 const DTA_HEADING: &str = "For a D-TA";
@@ -30,7 +31,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
     /// Only check that the backup can be restored. This changes nothing. For a D-TA, it asks the HSM for the seal key.
-    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "remote_holders", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
+    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "LibraryAccess", "remote_holders", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
     #[arg(long, value_name = "FILE")]
@@ -74,6 +75,8 @@ pub(super) struct DtaRestoreArgs {
     /// The holders answer by email or in their page: write their request, and take the answers in this directory.
     #[arg(long, conflicts_with_all = ["holder_keys", "new_hsm"])]
     pub(super) remote_holders: bool,
+    #[command(flatten)]
+    pub(super) access: LibraryAccess,
     /// For scripts: a holder's key file, called NAME.holder; repeat for each holder who takes part.
     #[arg(long = "holder-key", value_name = "FILE", value_parser = existing_file, requires = "shares")]
     pub(super) holder_keys: Vec<PathBuf>,

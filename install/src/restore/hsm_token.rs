@@ -15,6 +15,7 @@ use quorum::Name;
 
 use super::dta::DtaRestore;
 use crate::backup::real_path;
+use crate::hsm_library;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::setup::create_software_token;
 use crate::setup_args::{existing_file, flag_or_prompt, parse_token_label, read_pin};
@@ -87,6 +88,7 @@ impl DtaRestore<'_> {
             ensure_token_directory(instance).map_err(|error| self.offer_other_hsms(error))?;
         }
         let mut keys = self.token_settings(instance, creates_token)?;
+        self.grant_library_access(instance)?;
 
         // The lost HSM's PIN must not cost the new one an attempt.
         let mut file = pin_file(instance)?;
@@ -118,12 +120,26 @@ impl DtaRestore<'_> {
             create_software_token(instance)?;
         }
 
-        let tried = steps::check_hsm_access(instance);
+        let tried = match is_own_token_meant {
+            true => Ok(()),
+            false => hsm_library::ensure_configured_usable(instance),
+        };
+        let tried = tried.and_then(|()| steps::check_hsm_access(instance));
         // The next run asks again, and spends none of the token's attempts on the same PIN.
         if tried.is_err() && is_typed {
             fs::remove_file(&file).map_err(create_error(&file))?;
         }
         tried.map_err(|error| self.offer_other_hsms(self.name_missing_files(error)))
+    }
+
+    /// Grants the flags' access to the library in use, and offers what the backup records for each library.
+    fn grant_library_access(&self, in_use: &Instance) -> Result {
+        // A new HSM may be another vendor's, and the others are gone.
+        if self.flags.new_hsm {
+            return self.flags.access.grant(in_use);
+        }
+
+        self.restore.hsm_access.restore(in_use, &self.flags.access)
     }
 
     /// Begins an error's remedy with the files that the old machine had, and that neither the backup nor this machine has.
@@ -151,6 +167,7 @@ impl DtaRestore<'_> {
     /// Once the state is back: refuses each flag that names another token or PIN.
     pub(super) fn ensure_token_matches(&self) -> Result {
         let instance = self.instance.active_hsm_instance()?;
+        self.flags.access.grant(&instance)?;
         for (key, given) in self.named_token() {
             let flag = format!("--{}", key.replace('_', "-"));
             instance.ensure_setting(&flag, given, ServerRole::Hsm, key)?;

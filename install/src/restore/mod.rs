@@ -47,6 +47,7 @@ pub(crate) use self::state_swap::is_restore_entry;
 use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};
 use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;
+use crate::hsm_library::RecordedAccess;
 use crate::steps;
 
 /// This file is in the backup folder while a restore copies backups into it.
@@ -94,6 +95,7 @@ struct InstanceRestore<'a> {
     /// instance.
     is_below_another_root: bool,
     rewrites: PathRewrites,
+    hsm_access: RecordedAccess,
 }
 
 impl<'a> InstanceRestore<'a> {
@@ -149,6 +151,7 @@ impl<'a> InstanceRestore<'a> {
         }
 
         Ok(Self {
+            hsm_access: RecordedAccess::take_from(&mut configuration),
             args,
             source,
             configuration,

@@ -43,6 +43,7 @@ fn row(question: Question) -> Row {
     };
 
     match question {
+        Question::GrantHsmAccess => Row::InStory(include_str!("hsm_library.rs")),
         Question::Initialise => run(
             RunningDta,
             "dta init west --root . --public-authority localhost:1 --softhsm --self-signed \

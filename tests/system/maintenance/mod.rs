@@ -8,6 +8,7 @@ mod consent;
 mod flags;
 mod forged_logins;
 mod group_growth;
+mod hsm_library;
 mod instance_selection;
 mod network;
 mod off_site;
