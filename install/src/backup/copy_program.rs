@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, low_level};
 use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
+use base::{Error, Result};
 use cli_support::instance_files::{create_error, entries};
+use cli_support::terminal_io::{print_diagnostic, print_stderr};
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER};
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
@@ -21,9 +22,11 @@ use server_support::backup_stamps::BackupStamp;
 
 use super::destination::Destination;
 use super::mirror::read_error;
+use super::mount::{MountChain, copier_ids};
 use super::off_site::{FolderVersion, POLL_INTERVAL};
 use super::real_path;
 use super::watchdog::{Progress, STALL_TIMEOUT, watch};
+use crate::steps;
 
 /// The home of the user who copies, and the time that the operator's program gets, as in `dta-copy@.service`.
 const COPY_USER_HOME: &str = "/var/lib/dta-copy";
@@ -216,6 +219,16 @@ fn check_and_install(
     directory: &Path,
     progress: &Progress,
 ) -> Result<PathBuf> {
+    // Another user's FUSE mount is closed even to root, and an NFS server takes root for nobody.
+    if directory
+        .join(".")
+        .metadata()
+        .is_err_and(|it| it.kind() == ErrorKind::PermissionDenied)
+    {
+        let directory = std::path::absolute(directory).map_err(failed)?;
+        return Err(write_access_error(instance, &directory)?);
+    }
+
     let real = directory.canonicalize().ok().filter(|it| it.is_dir());
     let directory = real.ok_or_else(|| {
         usage(format!("{} is not a directory", directory.display())).remedy_is(
@@ -245,7 +258,27 @@ fn check_and_install(
 
     let path = instance.etc(OFFSITE_BACKUP_COMMAND);
     instance.write_file(&path, program.as_bytes(), ("root", None), 0o755)?;
+    warn_of_mount(instance, &directory)?;
     Ok(copy)
+}
+
+fn warn_of_mount(instance: &Instance, directory: &Path) -> Result {
+    let mounts = MountChain::to(directory);
+    let ids = copier_ids(instance)?;
+    if let Some(warning) = mounts.exposure_warning(ids) {
+        print_diagnostic("warning: ", &warning);
+    }
+
+    // A container's mounts are its host's business.
+    if !steps::is_in_containers(instance)
+        && let Some(warning) = mounts.reboot_warning(&instance.root, ids)
+    {
+        // The line for fstab must not be wrapped.
+        let mut lines = warning.lines();
+        print_diagnostic("warning: ", lines.next().unwrap_or_default());
+        lines.for_each(|line| print_stderr(&format!("{line}\n")));
+    }
+    Ok(())
 }
 
 /// Refuses to replace a program that copies elsewhere, or is the operator's own work.
@@ -295,14 +328,21 @@ fn grant_write_access(instance: &Instance, destination: &Path) -> Result {
         return Ok(());
     }
 
+    Err(write_access_error(instance, destination)?)
+}
+
+fn write_access_error(instance: &Instance, destination: &Path) -> Result<Error> {
     let what = format!(
         "the user {OFFSITE_BACKUP_USER}, who makes the copy, cannot write to {}",
         destination.display()
     );
-    Err(refused(what).remedy_is(format!(
-        "name an empty directory, or let that user write there, as with `chown {OFFSITE_BACKUP_USER} {}`",
-        shell_quote(destination)
-    )))
+    let remedy = MountChain::to(destination).write_remedy(destination, copier_ids(instance)?);
+    Ok(refused(what).remedy_is(remedy.unwrap_or_else(|| {
+        format!(
+            "name an empty directory, or let that user write there, as with `chown {OFFSITE_BACKUP_USER} {}`",
+            shell_quote(destination)
+        )
+    })))
 }
 
 /// What is wrong with the operator's copy program, as the end of a sentence about it.

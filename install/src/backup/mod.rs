@@ -14,6 +14,7 @@ pub(crate) mod freshness;
 mod increment;
 mod log_copy;
 mod mirror;
+mod mount;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
 pub(crate) mod restore_prerequisites;

@@ -310,3 +310,20 @@ fn a_check_passes_only_if_an_hsm_has_the_backups_seal_key() {
     assert_output_contains(&refusal, "The backup needs the seal key");
     assert!(!refusal.contains("can be decrypted"), "{refusal}");
 }
+
+#[test]
+fn copy_to_says_if_a_reboot_would_lose_the_mount() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    let copy_to = || east.sh("dta backup --root . --copy-to ../away").stderr;
+
+    east.sh("touch etc/fstab").ok();
+    let warned = copy_to();
+    assert_output_contains(&warned, "would not be mounted after a reboot");
+
+    let line = warned.lines().find(|it| it.ends_with("nofail")).unwrap();
+    fs::write(east.root.join("etc/fstab"), format!("{line}\n")).unwrap();
+    assert!(!copy_to().contains("after a reboot"));
+}
