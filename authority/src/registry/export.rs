@@ -4,15 +4,17 @@
 use audit::{AuditEvent, OperatorIdentity};
 use base::Hex;
 use base::time::unix_seconds;
-use operator_protocol::operator::BackupReply;
+use operator_protocol::operator::{BackupReply, MAX_REPLY_LEN};
 use operator_protocol::transcript::TOOL;
-use state::backup::{BackupMetadata, CreateBackupError, StateBackup};
+use state::backup::{BackupMetadata, CreateBackupError, MAX_BACKUP_LEN, StateBackup};
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::{Problem, ProblemType};
 
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::{HsmTokenError, with_remedy};
+
+const _: () = assert!(MAX_BACKUP_LEN < MAX_REPLY_LEN);
 
 impl Controller {
     /// Makes a backup for an operator. Only while unlocked, so that unverified state is never backed up.

@@ -13,7 +13,7 @@ use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
 use server_support::monitoring::{AUTHORITY_METRICS_PATH, LAST_SCRAPE_HEADER};
 use server_support::process::run_blocking;
-use state::backup::MAX_BACKUP_LEN;
+use state::backup::FULL_REGISTRY_LEN;
 use wire::address::IpRange;
 
 use super::{DISK_TIMEOUT, DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
@@ -381,15 +381,16 @@ fn dta_backup_len(folder: &Path) -> Option<u64> {
 
 /// The warning for a backup of `len` bytes, if that is close to the limit.
 fn size_finding(len: u64) -> Option<BackupFinding> {
-    let percent = len.saturating_mul(100) / MAX_BACKUP_LEN as u64;
+    let percent = len.saturating_mul(100) / FULL_REGISTRY_LEN as u64;
     if percent < BACKUP_SIZE_WARNING_PERCENT {
         return None;
     }
 
-    let limit = MAX_BACKUP_LEN >> 20;
-    let what =
-        format!("the last one takes {percent} % of the {limit} MiB above which backups fail");
-    let remedy = "add new customers to another instance, and leave room for revocations (docs/reference/limits.md)";
+    let limit = FULL_REGISTRY_LEN >> 20;
+    let what = format!(
+        "the last one takes {percent} % of the {limit} MiB from which new customers and keys are refused"
+    );
+    let remedy = "add new customers to another instance (docs/reference/limits.md)";
     Some((FindingLevel::Warn, what, remedy.to_owned()))
 }
 
@@ -473,13 +474,13 @@ mod tests {
             let finding = dta_backup_len(folder.path()).and_then(size_finding);
             finding.map(|(_, what, _)| what)
         };
-        let threshold = (MAX_BACKUP_LEN as u64 * 4).div_ceil(5);
+        let threshold = (FULL_REGISTRY_LEN as u64 * 4).div_ceil(5);
 
         assert_eq!(warning_after("1.db", threshold), None);
         assert_eq!(warning_after("2.backup", threshold - 1), None);
         assert_eq!(
             warning_after("3.backup", threshold).unwrap(),
-            "the last one takes 80 % of the 62 MiB above which backups fail"
+            "the last one takes 80 % of the 56 MiB from which new customers and keys are refused"
         );
         assert_eq!(warning_after("4.backup", 1), None);
     }

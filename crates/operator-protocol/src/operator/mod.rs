@@ -66,8 +66,8 @@ pub const MAX_REQUEST_LEN: usize = 1024 * 1024;
 /// The most revocations in one reply.
 pub const MAX_REVOCATIONS_PER_REPLY: usize = 10_000;
 
-/// The longest reply in bytes, excluding its line feed. Enough for a list of 40,000 customers.
-pub const MAX_REPLY_LEN: usize = 64 * 1024 * 1024;
+/// The longest reply in bytes, excluding its line feed. Enough for the largest backup.
+pub const MAX_REPLY_LEN: usize = 128 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct OperatorSocketRequest {

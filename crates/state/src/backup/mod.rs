@@ -29,6 +29,7 @@ pub use self::error::{BackupError, CreateBackupError};
 pub use self::key::BackupKey;
 #[cfg(feature = "restore")]
 pub use self::restore::RestoreError;
+pub use self::size::FULL_REGISTRY_LEN;
 use crate::customer::MasterKeyRecord;
 use crate::hsm_secret::WrappedHsmSecret;
 use crate::registry::CustomerRegistry;
@@ -43,8 +44,9 @@ const VERSION_LINES: [&[u8]; 4] = [
     b"dta backup v3",
     b"dta backup v4",
 ];
-/// The maximum size of a backup file.
-pub const MAX_BACKUP_LEN: usize = 62 * 1024 * 1024;
+/// The maximum size of a backup file. Beyond [`FULL_REGISTRY_LEN`], it has room for the manifests and for all the
+/// revocations that a D-TA accepts, so that no customer can make a backup impossible.
+pub const MAX_BACKUP_LEN: usize = 120 * 1024 * 1024;
 
 /// A backup whose format, hash, manifest chain and signature have been checked.
 #[derive(Clone, Debug)]

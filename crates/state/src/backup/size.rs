@@ -1,13 +1,11 @@
 //! Keeps new customers and keys from making a backup too large to restore.
 
-use super::MAX_BACKUP_LEN;
 use crate::error::{RegistryChangeError, StateError};
 use crate::registry_mac::RegistryTable;
 use crate::state_dir::StateDir;
 
-/// The size of the registry's rows in a backup at which no customer or key is added. The rest is for the manifests, and
-/// for restrictions, which are never refused: about 20,000 more revocations.
-const MAX_ROWS_LEN: i64 = MAX_BACKUP_LEN as i64 - 6 * 1024 * 1024;
+/// The size of the registry's rows in a backup at which no customer or key is added. Restrictions are never refused.
+pub const FULL_REGISTRY_LEN: usize = 56 * 1024 * 1024;
 
 /// What a row takes in a backup besides its key and body: the MAC in hex, and the JSON around all three.
 const ROW_OVERHEAD: usize = 64 + r#"{"body":"","key":"","mac":""},"#.len();
@@ -17,7 +15,8 @@ impl StateDir {
     pub(crate) fn ensure_backup_has_room(&self) -> Result<(), RegistryChangeError> {
         // Measuring reads every row. No row takes twice as much in a backup as in the database.
         let sql = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
-        if 2 * self.query_len(sql)? < MAX_ROWS_LEN || self.backup_rows_len()? < MAX_ROWS_LEN {
+        let limit = FULL_REGISTRY_LEN as i64;
+        if 2 * self.query_len(sql)? < limit || self.backup_rows_len()? < limit {
             return Ok(());
         }
         Err(RegistryChangeError::BackupFull)

@@ -634,6 +634,33 @@ fn the_measured_size_is_what_the_rows_take_in_a_backup() {
 }
 
 #[test]
+fn a_backup_has_room_for_every_revocation_beside_a_full_registry() {
+    let mut fixture = backed();
+    let key = fixture.world.key();
+    let longest_name = "c".repeat(64);
+    fixture
+        .state
+        .add_customer(&key, customer(&longest_name))
+        .unwrap();
+    let before = make(&fixture.world, &fixture.state).to_bytes().len();
+
+    let longest = crate::RevocationRecord {
+        from: 99_999,
+        requested: Some(99_999),
+        at: 9_999_999_999,
+        points: [[1; 16]; 3],
+    };
+    let revocations = fixture.state.revocations(&key).unwrap();
+    let step = revocations.step(&longest_name.parse().unwrap(), [1; 32], Some(longest));
+    fixture.state.change_revocation(&key, &step).unwrap();
+    let one = make(&fixture.world, &fixture.state).to_bytes().len() - before;
+
+    // Release 0.9.0 took customers until its backup had 62 MiB.
+    let all = one * crate::RevocationSet::MAX_TOTAL as usize;
+    assert!((62 << 20) + all <= MAX_BACKUP_LEN, "each takes {one} bytes");
+}
+
+#[test]
 fn a_full_backup_stops_new_customers_and_keys_but_no_restriction() {
     let mut fixture = backed();
     let key = fixture.world.key();
