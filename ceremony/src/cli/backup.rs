@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use base::files::{self, FileVisibility};
-use base::json::try_canonical;
 use base::{Error, ExitKind, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io::print_wrapped;
@@ -27,9 +26,11 @@ pub fn create(socket: &OperatorSocketArgs, out: &Path) -> Result<StateBackup> {
     files::ensure_writable(out, EXPECTED_BACKUP_LEN)?;
 
     let reply: BackupReply = socket.call(OperatorOp::Backup {})?;
-    let line =
-        |value: &Value| try_canonical(value).map_err(|error| Error::new(ExitKind::Failed, error));
-    let bytes = StateBackup::join_lines(&line(&reply.document)?, &line(&reply.trailer)?);
+    let line = |mut value: Value| {
+        value.sort_all_objects();
+        serde_json::to_vec(&value).map_err(|error| Error::new(ExitKind::Failed, error))
+    };
+    let bytes = StateBackup::join_lines(&line(reply.document)?, &line(reply.trailer)?);
 
     let backup = StateBackup::parse(&bytes).map_err(|error| unusable_backup(out, error))?;
     if hex::encode(backup.sha256()) != reply.sha256 {

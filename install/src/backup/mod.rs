@@ -30,7 +30,6 @@ use base::files::{self, FileVisibility, low_level};
 use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
-use ceremony::cli::backup::read_backup;
 use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
@@ -41,6 +40,7 @@ use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
 use rustix::process::geteuid;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 use server_support::config::load;
+use state::backup::StateBackup;
 use zeroize::Zeroizing;
 
 pub(crate) use self::backup_set::BackupSet;
@@ -314,15 +314,19 @@ fn write_dta(
     scope: BackupScope,
 ) -> Result<BackupScope> {
     let config: authority::Config = load(&instance.config_file(ServerRole::Authority))?;
-    ceremony::cli::backup::create(
+    let backup = ceremony::cli::backup::create(
         &OperatorSocketArgs::from_path(config.operator_socket),
         &set.state_file(),
     )?;
     files::drop_page_cache(&set.state_file());
+    if hash_file(&set.state_file())?.0 != backup.sha256() {
+        return Err(mirror::damaged_error(&set.state_file()));
+    }
 
     complete_dta_set(
         instance,
         set,
+        &backup,
         configuration?,
         &config.state_dir.join(AUDIT_DIR),
         scope,
@@ -333,12 +337,11 @@ fn write_dta(
 fn complete_dta_set(
     instance: &Instance,
     set: &BackupSet,
+    backup: &StateBackup,
     configuration: ConfigBackup,
     log: &Path,
     scope: BackupScope,
 ) -> Result<BackupScope> {
-    let backup = read_backup(&set.state_file())?;
-
     let json = finalise_configuration(configuration, set)?;
     files::create(&set.config_file(), &json, FileVisibility::Secret)?;
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use cli_support::{Instance, InstanceKind};
+use state::backup::StateBackup;
 
 use super::{
     BackupScope, BackupSet, ConfigBackup, LoginKeys, complete_dta_set, finalise_configuration,
@@ -12,7 +13,16 @@ use super::{
 
 pub(crate) fn add_dta_set(instance: &Instance, state: &[u8], log: &Path) -> BackupSet {
     let (set, configuration) = begin_set(instance, InstanceKind::Dta, state);
-    complete_dta_set(instance, &set, configuration, log, BackupScope::Full).unwrap();
+    let backup = StateBackup::parse(state).unwrap();
+    complete_dta_set(
+        instance,
+        &set,
+        &backup,
+        configuration,
+        log,
+        BackupScope::Full,
+    )
+    .unwrap();
     set
 }
 

@@ -5,7 +5,7 @@ use quorum::{
     Timestamp,
 };
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::BackupError;
 use crate::escrow::EscrowedSecret;
@@ -15,25 +15,36 @@ use crate::sealing_key::{SealedKey, SealedSecret};
 use crate::state_dir::check_wraps;
 
 /// The backup's second line.
+///
+/// It serialises as canonical JSON by itself: its members and the registry's are declared in sorted order. Sorting
+/// 100,000 rows' members at run time would take several times the memory of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BackupDocument {
-    pub(super) v: FormatVersion1,
-    pub(super) created: Timestamp,
-    /// The program that made the backup.
-    pub(super) tool: String,
-    /// The node that signs the backup.
-    pub(super) node: Name,
-    pub(super) chain: Vec<SignedManifest>,
     /// The admin records after genesis.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        serialize_with = "sorted"
+    )]
     admin: Vec<SignedAdminRecord>,
-    wraps: Vec<WrapJson>,
-    pub(super) log_key: KeyJson,
+    #[serde(serialize_with = "sorted")]
     pub(super) backup_key: KeyJson,
-    registry: RegistryJson,
+    #[serde(serialize_with = "sorted")]
+    pub(super) chain: Vec<SignedManifest>,
     /// The signed note.
     pub(super) checkpoint: String,
+    pub(super) created: Timestamp,
+    #[serde(serialize_with = "sorted")]
+    pub(super) log_key: KeyJson,
+    /// The node that signs the backup.
+    pub(super) node: Name,
+    registry: RegistryJson,
+    /// The program that made the backup.
+    pub(super) tool: String,
+    pub(super) v: FormatVersion1,
+    #[serde(serialize_with = "sorted")]
+    wraps: Vec<WrapJson>,
 }
 
 /// The backup's third line.
@@ -83,18 +94,18 @@ struct RegistryJson {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TableJson {
-    name: String,
     #[serde(with = "hex::serde")]
     mac: [u8; 32],
+    name: String,
     rows: Vec<RowJson>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RowJson {
-    key: String,
     /// Exactly as stored in the table, since the MAC covers these bytes.
     body: String,
+    key: String,
     #[serde(with = "hex::serde")]
     mac: [u8; 32],
 }
@@ -141,11 +152,11 @@ impl BackupDocument {
     }
 
     pub(super) fn read(line: &[u8]) -> Result<Self, BackupError> {
-        read_canonical(line, "document")
+        read_canonical(line, "document", Self::to_bytes)
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
-        to_bytes(self)
+        serde_json::to_vec(self).expect("a document has string keys")
     }
 
     /// The admin records, verified from genesis on.
@@ -246,21 +257,24 @@ impl KeyJson {
 
 impl BackupTrailer {
     pub(super) fn read(line: &[u8]) -> Result<Self, BackupError> {
-        read_canonical(line, "trailer")
+        read_canonical(line, "trailer", Self::to_bytes)
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
-        to_bytes(self)
+        base::json::canonical(self)
     }
 }
 
-fn to_bytes<T: Serialize>(value: &T) -> Vec<u8> {
-    base::json::canonical(value)
+fn sorted<T: Serialize, S: Serializer>(member: &T, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut value = serde_json::to_value(member).map_err(serde::ser::Error::custom)?;
+    value.sort_all_objects();
+    value.serialize(serializer)
 }
 
-fn read_canonical<T: Serialize + DeserializeOwned>(
+fn read_canonical<T: DeserializeOwned>(
     line: &[u8],
     what: &'static str,
+    to_bytes: fn(&T) -> Vec<u8>,
 ) -> Result<T, BackupError> {
     let value: T = serde_json::from_slice(line).map_err(|error| BackupError::Json {
         what,

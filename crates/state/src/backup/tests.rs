@@ -225,7 +225,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
         "from requested at points",
         "split transcript created number threshold commitment generation replaces finished_at",
         "id created expires suite threshold commitment members dealers",
-        "v created tool node chain admin wraps log_key backup_key registry checkpoint",
+        "admin backup_key chain checkpoint created log_key node registry tool v wraps",
     ];
     assert_eq!(
         (
@@ -658,6 +658,14 @@ fn a_backup_has_room_for_every_revocation_beside_a_full_registry() {
     // Release 0.9.0 took customers until its backup had 62 MiB.
     let all = one * crate::RevocationSet::MAX_TOTAL as usize;
     assert!((62 << 20) + all <= MAX_BACKUP_LEN, "each takes {one} bytes");
+}
+
+#[test]
+fn the_document_is_canonical_json() {
+    let backup = backed().backup;
+    let (document, _) = backup.lines();
+    let value: serde_json::Value = serde_json::from_slice(document).unwrap();
+    assert_eq!(base::json::canonical(&value), document);
 }
 
 #[test]
