@@ -147,7 +147,7 @@ impl Mirror<'_> {
                 let relative = directory.join(entry.file_name().unwrap_or_default());
                 if self
                     .increment
-                    .is_some_and(|it| it.skips(&relative, self.folder, self.copy))
+                    .is_some_and(|it| it.copied.contains(&relative, self.folder, self.copy))
                 {
                     continue;
                 }

@@ -9,6 +9,7 @@ mod flags;
 mod forged_logins;
 mod group_growth;
 mod hsm_library;
+mod incremental_backup;
 mod instance_selection;
 mod network;
 mod off_site;

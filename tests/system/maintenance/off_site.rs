@@ -6,7 +6,7 @@ const FOLDER: &str = "var/backups/dta/east";
 const COPY: &str = "../away/east";
 
 /// A D-TA that copies to `../away`. `None` where only memory can play the other machine's disk, which is refused.
-fn copying_dta(world: &TestDeployment) -> Option<DeployedMachine> {
+pub(super) fn copying_dta(world: &TestDeployment) -> Option<DeployedMachine> {
     let east = world.dta("east");
     let copied = east.sh("dta backup --root . --copy-to ../away");
 
@@ -19,7 +19,7 @@ fn copying_dta(world: &TestDeployment) -> Option<DeployedMachine> {
     Some(east)
 }
 
-fn assert_copied(east: &DeployedMachine) {
+pub(super) fn assert_copied(east: &DeployedMachine) {
     east.sh(&format!(
         "diff -r -x last-copy {FOLDER}/ {COPY}; cmp {FOLDER}/last-backup {FOLDER}/last-copy"
     ))

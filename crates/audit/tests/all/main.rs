@@ -20,6 +20,7 @@ mod log;
 mod log_key;
 mod malformed;
 mod mirror;
+mod mirror_extension;
 mod mutations;
 mod older_checkpoint;
 mod permits;
