@@ -6,23 +6,24 @@ use std::iter;
 use std::rc::Rc;
 
 use base::error::refused;
+use base::text::NotPlainText;
 use holder::hsm_change::VerifiedHsmChange;
 use holder::key_fingerprint::{ClaimedKeyOwner, ConfirmedKeyOwner};
 use holder::keys::HolderSecrets;
-use holder::keys::sharefile::DecryptedShare;
+use holder::keys::sharefile::{DecryptedShare, file_name_mark};
 use holder::plan_approval::is_same_but_for_formatting;
 use holder::reshare::{self, ProposedReshare, ReshareRole, UnconfirmedReshareRole};
 use holder::session::{
     self, AnswerableSession, HolderCheckpointFile, IncomingSessionWithShare, VerifiedSession,
 };
 use holder::split_consent::VerifiedSplitRequest;
-use holder::{HolderAgreement, RequestToHolder, ReviewLine, Signable};
+use holder::{HolderAgreement, RequestToHolder, ReviewLine, SeveralRequestsError, Signable};
 use operator_protocol::armour::ArmourError;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::check_waivable;
 use operator_protocol::fingerprint;
 use operator_protocol::plan::{AnyPlan, CeremonyPlan};
-use operator_protocol::session::{SessionPurpose, SessionRequestError};
+use operator_protocol::session::SessionPurpose;
 use quorum::{ManifestChainError, ManifestHash, SetKind, ShareHeader, Timestamp};
 
 use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput, ShareFileInput};
@@ -32,8 +33,8 @@ use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm, new_
 
 const CHOOSE_REQUEST: &str =
     "Choose the request that the operator has sent you, or paste its text.";
-const TWO_REQUESTS: &str = "You have chosen a file and pasted a text too. Use only one: delete this text, or open the \
-    page again and choose no file.";
+const FILE_AND_TEXT: &str = "You have chosen a file and pasted a text too. Use only one: delete this text, or remove the file.";
+const CHOOSE_WHOLE_REQUEST: &str = "Choose the whole request that the operator has sent you, or ask for it again as an attachment.";
 const NOT_A_REQUEST: &str = "Choose the whole request that the operator has sent you. If you have already done so, do not answer, and tell the \
     operator what this page says.";
 const NEEDS_NEWER_PAGE: &str = "This request may need a newer page. Get it from the source named on your holder's card, never from the sender.";
@@ -174,23 +175,29 @@ fn read_request(
     form: &ScreenForm,
     expected: SessionPurpose,
 ) -> Result<RequestToHolder, ScreenError> {
-    let (field, text) = match form.text("pasted").trim() {
-        "" => (
-            "request",
-            file_inputs::read_file_field(form, "request", CHOOSE_REQUEST)?.1,
-        ),
-        // With both, the holder could not tell which request the page answers.
-        _ if form.file("request").is_some() => {
-            return Err(ScreenError::in_field("pasted", TWO_REQUESTS));
+    let from_file =
+        file_inputs::read_file_field(form, "request", CHOOSE_REQUEST).and_then(|(_, text)| {
+            RequestToHolder::parse(text).map_err(|error| parse_error("request", &error))
+        });
+
+    let (field, request) = match form.text("pasted").trim() {
+        "" => ("request", from_file?),
+        // With both, the holder could not tell which request the page answers. A file that cannot be read is no rival.
+        _ if from_file.is_ok() => return Err(ScreenError::in_field("pasted", FILE_AND_TEXT)),
+        pasted => {
+            let request = RequestToHolder::parse(pasted.as_bytes());
+            (
+                "pasted",
+                request.map_err(|error| parse_error("pasted", &error))?,
+            )
         }
-        pasted => ("pasted", pasted.as_bytes()),
     };
-    let request = RequestToHolder::parse(text).map_err(|error| parse_error(field, &error))?;
 
     // The holder chooses the purpose first, so that an unlock cannot be passed off as a drill.
     if request.purpose() != expected {
         let text = format!(
-            "The D-TA asks you {}, but you chose {}. Do not answer before the operator has told you what the request is for.",
+            "The D-TA asks you {}, but you chose {}. Choose the request that you were told to expect. If this is the \
+             one, do not answer before the operator has told you what it is for.",
             request.purpose().requested_action(),
             expected.requested_action()
         );
@@ -212,12 +219,26 @@ fn parse_error(field: &str, error: &base::Error) -> ScreenError {
         return ScreenError::in_field(field, NEEDS_NEWER_PAGE);
     }
 
-    match error.downcast_ref() {
-        Some(SessionRequestError::Armour(ArmourError::NoBegin(_))) => ScreenError::in_field(
+    if error.downcast_ref::<SeveralRequestsError>().is_some() {
+        let advice = "Choose \"Paste the request instead\", and paste only the newest, which is usually at the top.";
+        return ScreenError::with_cause(field, error, advice);
+    }
+
+    match RequestToHolder::armour_error(error) {
+        Some(ArmourError::NoBegin(_)) => ScreenError::in_field(
             field,
             format!("There is no request in this text. {CHOOSE_REQUEST}"),
         ),
-        _ => ScreenError::with_cause(field, error, NOT_A_REQUEST),
+        Some(ArmourError::NotText(NotPlainText::Document(format))) => ScreenError::in_field(
+            field,
+            format!(
+                "This is {format}, which this page cannot read. Choose \"Paste the request instead\" and paste the text, \
+                 or save the email's attachment and choose that."
+            ),
+        ),
+        Some(_) => ScreenError::with_cause(field, error, CHOOSE_WHOLE_REQUEST),
+        // The checksum is right, so no accident has done this.
+        None => ScreenError::with_cause(field, error, NOT_A_REQUEST),
     }
 }
 
@@ -261,14 +282,18 @@ fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep
 
     // A share that does not fit is refused before anybody types its PIN.
     let share = file.decrypt(&turn.key)?;
-    let header = turn.header.insert(share.header());
-    session::verify_for_signer(
-        supplied
-            .request
-            .incoming_session(&supplied.checkpoint_file, form.now),
-        &turn.key,
-        Some(header),
-    )?;
+    let header = share.header();
+    if matches!(&supplied.request, RequestToHolder::Reshare(request) if reshare::is_dealt_by(request, &header))
+    {
+        return Ok(leave_share_out(turn));
+    }
+
+    let incoming = supplied
+        .request
+        .incoming_session(&supplied.checkpoint_file, form.now);
+    session::verify_for_signer(incoming, &turn.key, Some(&header))
+        .map_err(|refusal| refusal.with_share_file(&file.name, &header))?;
+    turn.header = Some(header);
 
     // These answers are only signatures. The header has pinned the manifest, so the share's value
     // and PIN are not needed.
@@ -290,6 +315,24 @@ fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep
             })
         },
     )
+}
+
+/// For a holder who has saved the new share in an earlier visit, and has now chosen it.
+fn leave_share_out(turn: HolderPageTurn) -> PageStep {
+    let in_force = &turn.request().chain().current().unlock;
+    let can_consent = in_force
+        .holder_by_key(&turn.key.public().sign_key)
+        .is_some();
+    let to_consent = ReviewLine::note(format!(
+        "To consent to the reshare, go back and choose the share in use, which has {} in its file name.",
+        file_name_mark(in_force.set_id())
+    ));
+
+    PageScreen::new("Step 3 of 5: This share is not in use yet")
+        .with_text("You have chosen the new share that this reshare gives you. Keep it, but leave it out here. The page \
+            then lets you save it once more, and creates your answer.")
+        .with_lines(can_consent.then_some(to_consent))
+        .on_submit("Leave it out", move |_| confirm_key_fingerprints(turn.clone()))
 }
 
 /// A holder who vouches for a reshare's people types the fingerprint of each person whose key is not in force.

@@ -11,6 +11,7 @@ use operator_protocol::plan::{AnyPlan, Approvable};
 
 use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput};
 use crate::screen::PageStep;
+use crate::screen_error::CHOOSE_OTHER_KEY;
 use crate::{FileDownload, PageScreen, ScreenError};
 
 const TIDIED_NOTICE: &str = "An editor or an email program has changed this file's line endings or spaces. You approve the plan without those \
@@ -51,7 +52,7 @@ fn check_approver(plan: &AnyPlan, key: &HolderSecrets) -> Result<(), ScreenError
     let mut approvers = approval.approvers.iter();
     if !approvers.any(|approver| approver.sign_key == key.public().sign_key) {
         let text = format!(
-            "The plan does not list this key of {} as an approver's key. Choose the right key file, or tell the operator.",
+            "The plan does not list this key of {} as an approver's key. Choose the right key file, or tell the operator. {CHOOSE_OTHER_KEY}",
             key.name()
         );
         return Err(ScreenError::in_field("key", text));

@@ -12,6 +12,7 @@ use operator_protocol::armour::MAX_ARMOUR_LEN;
 use operator_protocol::plan::{self, AnyPlan, MAX_PLAN_LEN};
 
 use crate::screen::PageStep;
+use crate::screen_error::CHOOSE_OTHER_KEY;
 use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
 
 pub(crate) const DECRYPTING_KEY: &str = "Decrypting your key. This takes a few seconds.";
@@ -169,7 +170,7 @@ pub(crate) fn share_error(error: ShareFileError) -> ScreenError {
         ),
         ShareFileError::NotForThisHolder { .. } => (
             "share",
-            "Choose your own share, and the key that belongs to it.",
+            &*format!("Choose your own share, and the key that belongs to it. {CHOOSE_OTHER_KEY}"),
         ),
         ShareFileError::NotAShareFile(_) | ShareFileError::EncryptedWithPassphrase(_) => {
             ("share", CHOOSE_SHARE)
@@ -200,6 +201,12 @@ pub(crate) fn plan_text(form: &ScreenForm) -> Result<String, ScreenError> {
 
 pub(crate) fn check_plan(text: &str) -> Result<AnyPlan, ScreenError> {
     plan::parse_any_plan(text).map_err(|mistakes| {
+        if holder::plan_approval::is_saved_email(text) {
+            let text = "This is a saved email, and not a plan. Save the plan that is attached to it, whose name ends in \
+                .toml. Read it, and then choose it here.";
+            return ScreenError::in_field("plan", text);
+        }
+
         let first = mistakes
             .0
             .first()
@@ -244,10 +251,15 @@ pub(crate) fn verify_saved_copy<'f>(
     let (name, bytes) = read_file_field(form, field, &advice)?;
 
     if bytes != saved.text.as_bytes() {
-        return Err(ScreenError::in_field(
-            field,
-            format!("{name} is not the file that this page has just created. {advice}"),
-        ));
+        // A browser does not overwrite a file, but gives the new one a number.
+        let text = match saved.name.rsplit_once('.').filter(|_| name == saved.name) {
+            Some((stem, extension)) => format!(
+                "This is not the file that this page has just created, but another with the same name. Choose the \
+                 file that you saved last, and keep that one. Your browser may have named it \"{stem} (1).{extension}\"."
+            ),
+            None => format!("{name} is not the file that this page has just created. {advice}"),
+        };
+        return Err(ScreenError::in_field(field, text));
     }
 
     Ok(Path::new(name))

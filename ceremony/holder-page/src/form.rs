@@ -37,6 +37,11 @@ impl ScreenForm {
         }
     }
 
+    /// When the file in this field was last written, according to the holder's computer.
+    pub(crate) fn file_date(&self, field: &str) -> Option<Timestamp> {
+        self.text(&format!("{field} modified")).parse().ok()
+    }
+
     /// The name and the contents of the file in this field.
     pub(crate) fn file(&self, field: &str) -> Option<(&str, &[u8])> {
         match self.values.get(field)? {

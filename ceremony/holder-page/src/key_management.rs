@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use holder::keys::sharefile::DecryptedShare;
+use holder::keys::sharefile::{DecryptedShare, file_name_mark};
 use holder::keys::{HolderSecrets, Passphrase};
 use holder::{ReviewLine, review_lines};
 use operator_protocol::holder::{HolderName, HolderPublicKeys};
+use quorum::Timestamp;
 
 use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput, ShareFileInput};
 use crate::screen::{InputKind, PageStep};
@@ -114,8 +115,10 @@ fn offer_public_file(title: &str, key: &HolderSecrets) -> PageStep {
 
     PageScreen::new(title)
         .with_text(
-            "Your key file works. Never send it to anybody, and never keep the passphrase with it.",
+            "Your passphrase opens this key file. Never send it to anybody, and never keep the passphrase with it.",
         )
+        .with_text("The D-TA knows only the key whose public file the operator has. If you generated a key twice, keep \
+            the key file whose public file you send, or whose fingerprints are already on your card.")
         .with_text("Write down your signing key, and copy your fingerprints onto your holder's card. They are not secret. You \
             will read them out, so that the others can verify your key.")
         .with_lines(review_lines::fingerprints(public))
@@ -152,13 +155,19 @@ pub(crate) fn check_share() -> PageStep {
             let key: Rc<_> = key_file.decrypt(form)?;
 
             let share = share_file.decrypt(&key)?;
+            let saved = form.file_date("share");
             file_inputs::with_pin(share, form, "Type the share's PIN", move |share, _| {
-                Ok(show_share(&share, &share_file.name, key.public()))
+                Ok(show_share(&share, &share_file.name, saved, key.public()))
             })
         })
 }
 
-fn show_share(decrypted: &DecryptedShare, file: &Path, holder: &HolderPublicKeys) -> PageStep {
+fn show_share(
+    decrypted: &DecryptedShare,
+    file: &Path,
+    saved: Option<Timestamp>,
+    holder: &HolderPublicKeys,
+) -> PageStep {
     let share = decrypted.share();
     let named = review_lines::share_from_file_name(file, &share.header()).unwrap_or_else(|| {
         ReviewLine::text(format!(
@@ -176,13 +185,16 @@ fn show_share(decrypted: &DecryptedShare, file: &Path, holder: &HolderPublicKeys
             share.holder,
             share.threshold.m()
         ))
+        .with_lines(saved.map(|time| ReviewLine::text(format!("Your computer says that this file was saved on {time}."))))
         .with_text(format!(
-            "It belongs to epoch {}. Only a drill proves that the D-TA still accepts it.",
-            share.epoch
+            "Its mark is {}, which is in the name that the file was given. This check cannot tell the share in use from \
+             an old one, or from one of an aborted reshare. If you have several, ask the operator for the mark of the \
+             share in use. Destroy none before that one has passed a drill.",
+            file_name_mark(share.set_id)
         ))
         .with_lines([
             ReviewLine::detail("authority ", share.genesis),
-            ReviewLine::detail("set ", share.set_id),
+            ReviewLine::detail("set ", format!("{}, epoch {}", share.set_id, share.epoch)),
         ])
         .with_lines(review_lines::fingerprints(holder))
         .into_last_step()

@@ -11,6 +11,8 @@ use quorum::ShareVerdict;
 use serde::Serialize;
 
 pub(crate) const DO_NOT_ANSWER: &str = "Do not answer. Tell the operator and the other holders.";
+pub(crate) const CHOOSE_OTHER_KEY: &str =
+    "If you generated a key twice, choose the other key file, and keep that one.";
 
 #[derive(Debug, Serialize)]
 pub struct ScreenError {
@@ -66,16 +68,33 @@ impl From<&SessionRefusal> for ScreenError {
             SessionRefusal::Share(ShareVerdict::OtherSet { kind: Some(_), .. }) => {
                 "Go back, and choose the share that has \"unlock\" in its name. If you have none, leave the share out."
             }
-            SessionRefusal::Share(ShareVerdict::OtherSet { kind: None, .. }) => {
-                "If this share comes from an aborted or unfinished reshare, go back and choose another share. \
-                 Otherwise do not answer, and call the other holders."
+            SessionRefusal::RolledBack { .. }
+            | SessionRefusal::Forked(_)
+            | SessionRefusal::SeenManifestMissing(_) => {
+                "Choose the newest request that you were sent. If you have already done so, do not answer, and \
+                 call the other holders."
             }
-            SessionRefusal::Share(_)
-            | SessionRefusal::OtherAuthority { .. }
-            | SessionRefusal::NotOnRoster { .. } => {
+            SessionRefusal::UnknownSet { .. } => {
+                "If this share comes from an aborted or unfinished reshare, go back and choose the share in use, or \
+                 remove this one if you are new. Otherwise do not answer, and call the other holders."
+            }
+            SessionRefusal::OtherAuthority { .. } if error.is_other_name() => {
+                "Go back, and choose your share of the D-TA that asks. If you have none, tell the operator."
+            }
+            SessionRefusal::OtherAuthority { .. } => {
                 "Go back, and choose your key and your newest share of this D-TA. If you have already done so, do \
                  not answer, and call the other holders."
             }
+            SessionRefusal::OldShare { .. } | SessionRefusal::Share(_) => {
+                "Go back, and choose your newest share of this D-TA."
+            }
+            SessionRefusal::NotOnRoster { .. } => {
+                "Go back, and choose your key and your newest share of this D-TA. If you have already done so, and \
+                 nobody has told you that you were replaced, call the other holders."
+            }
+            SessionRefusal::OtherKeyInPlan(_) => &format!(
+                "Go back to your files. {CHOOSE_OTHER_KEY} If you have only one key, call the other holders."
+            ),
             _ => DO_NOT_ANSWER,
         };
         Self::refusal(error, advice)

@@ -36,6 +36,8 @@ let worker;
 let waiting = [];
 /** The earlier screens, with the files that the holder chose on them. @type {HTMLElement[]} */
 let earlier = [];
+/** The label of a message on this screen that the holder has neither saved nor copied. */
+let unsaved = '';
 
 /** @param {string} id */
 function part(id) {
@@ -156,11 +158,16 @@ async function send(entries) {
       const text = `${value.name} cannot be read. It may have been moved or changed. Choose it again.`;
       if (bytes === undefined) return { problem: { field, text } };
       values[field] = { file: { name: value.name, bytes } };
+      values[`${field} modified`] = { text: timestamp(value.lastModified) };
     }
   }
 
-  const now = `${new Date().toISOString().slice(0, 19)}Z`;
-  return call({ submit: { now, values } });
+  return call({ submit: { now: timestamp(Date.now()), values } });
+}
+
+/** @param {number} milliseconds */
+function timestamp(milliseconds) {
+  return `${new Date(milliseconds).toISOString().slice(0, 19)}Z`;
 }
 
 /** @param {File} file */
@@ -213,6 +220,7 @@ function heading(title) {
 
 /** @param {Screen} screen @param {boolean} isFirst */
 function draw(screen, isFirst) {
+  unsaved = screen.downloads.find(({ is_message }) => is_message)?.label ?? '';
   const parts = [...drawLines(screen.lines), ...screen.downloads.map(drawDownload), ...drawFields(screen.fields)];
   if (screen.question) parts.push(make('p', { className: 'question' }, screen.question));
 
@@ -222,7 +230,7 @@ function draw(screen, isFirst) {
   const form = make('form', { autocomplete: 'off' }, make('fieldset', {}, heading(screen.title), ...parts, buttons));
 
   // This button stays outside the fieldset, which is disabled while the module works.
-  if (!screen.button) form.append(button('Finish', () => start('Your key is no longer loaded.')));
+  if (!screen.button) form.append(drawFinish(form));
   else if (!isFirst)
     form.append(
       button(screen.question ? 'No, cancel' : 'Cancel', () =>
@@ -235,6 +243,15 @@ function draw(screen, isFirst) {
     submit(form, screen);
   };
   return form;
+}
+
+/** The page keeps nothing, so it asks before it discards an unsaved message. @param {HTMLFormElement} form */
+function drawFinish(form) {
+  return button('Finish', () => {
+    if (!unsaved || form.querySelector('.problem')) return start('Your key is no longer loaded.');
+    const text = `You have not saved or copied ${unsaved}. Do that now, or choose Finish again to discard it.`;
+    report(form, { field: null, text });
+  });
 }
 
 /** @param {Line[]} lines */
@@ -268,9 +285,16 @@ function drawDownload({ label, hint, name, text, is_message }) {
 
   const area = make('textarea', { readOnly: true, rows: 5, wrap: 'off', ariaLabel: `The text of ${label}` }, text);
   actions.append(button(`Copy ${label}`, () => copy(area)));
+  for (const action of actions.children) action.addEventListener('click', markSaved);
+  area.oncopy = markSaved;
   box.append(area);
   box.classList.add('message');
   return box;
+}
+
+function markSaved() {
+  unsaved = '';
+  stage.querySelector('.problem')?.remove();
 }
 
 /** @param {HTMLTextAreaElement} area */
@@ -320,8 +344,25 @@ function drawField({ name, label, hint, kind }, id) {
     control.before(make('p', { className: 'hint', id: `${id}-hint` }, hint));
     control.setAttribute('aria-describedby', `${id}-hint`);
   }
+  if (kind === 'file') box.append(drawRemove(/** @type {HTMLInputElement} */ (control), label));
   return box;
 }
+
+/** A browser's own file field offers no way to choose nothing again. @param {HTMLInputElement} input @param {string} label */
+function drawRemove(input, label) {
+  const remove = button('Remove this file', () => {
+    input.value = '';
+    remove.hidden = true;
+    input.focus();
+  });
+  Object.assign(remove, { className: 'remove', hidden: true, ariaLabel: `Remove this file: ${label}` });
+  input.onchange = () => (remove.hidden = !input.value);
+  return remove;
+}
+
+addEventListener('beforeunload', (event) => {
+  if (unsaved) event.preventDefault();
+});
 
 // A web server could send different code on each visit, and that code would get the holder's key.
 if (location.protocol === 'file:') start();

@@ -105,6 +105,15 @@ impl<'a> PlanFile<'a> {
         let path = self.path.display();
         let mistakes = match check(&self.text) {
             Ok(plan) => return Ok(plan),
+            Err(_) if holder::plan_approval::is_saved_email(&self.text) => {
+                return Err(Error::new(
+                    ExitKind::Refused,
+                    format!("{path} is a saved email, and not a plan"),
+                )
+                .remedy_is(
+                    "save the plan that is attached to it, whose name ends in .toml, and read it",
+                ));
+            }
             Err(mistakes) => mistakes,
         };
 

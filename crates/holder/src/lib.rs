@@ -30,6 +30,6 @@ pub mod split_consent;
 mod testing;
 mod turn;
 
-pub use request::RequestToHolder;
+pub use request::{RequestToHolder, SeveralRequestsError};
 pub use review_lines::ReviewLine;
 pub use turn::{HolderAgreement, Signable};

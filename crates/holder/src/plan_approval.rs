@@ -26,6 +26,23 @@ pub fn decode_plan_text(bytes: &[u8]) -> Result<String, NotPlainText> {
     Ok(good.map_or_else(|| text::tidy(&decoded).to_string(), str::to_owned))
 }
 
+/// Whether a text that is no valid plan begins with the headers of an email.
+///
+/// The plan is not taken out of it. The email that brings a request must not pass for the plan that was reviewed.
+#[must_use]
+pub fn is_saved_email(text: &str) -> bool {
+    let is_header = |line: &&str| {
+        line.split_once(':').is_some_and(|(name, _)| {
+            !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || c == '-')
+        })
+    };
+    let head = text
+        .trim_start()
+        .lines()
+        .take_while(|line| !line.is_empty());
+    head.filter(is_header).count() >= 2
+}
+
 /// Whether two plans differ only in how they were saved.
 #[must_use]
 pub fn is_same_but_for_formatting(one: &str, other: &str) -> bool {

@@ -4,17 +4,22 @@ use std::error::Error as _;
 
 use base::{Error, Result};
 use operator_protocol::armour::{ArmourError, ArmourKind, UNKNOWN_KIND};
-use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::change::{ChangeRequestError, ManifestChangeRequest};
 use operator_protocol::plan::HsmChangeKind;
 use operator_protocol::session::{
     SessionPurpose, SessionRequest, SessionRequestError, SignedSession,
 };
-use operator_protocol::split_consent::SplitConsentRequest;
+use operator_protocol::split_consent::{SplitConsentError, SplitConsentRequest};
 use quorum::{ManifestChain, Timestamp};
 
 use crate::session::{HolderCheckpointFile, IncomingSession};
 
 const NEWER_VERSION_REMEDY: &str = "this request may need a newer dta; get it from the source named on your holder's card, never from the sender";
+
+/// A reply in an email thread has the earlier request too, and nothing marks it as quoted.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("this email has two requests")]
+pub struct SeveralRequestsError;
 
 /// A request of any kind.
 #[derive(Debug)]
@@ -32,10 +37,28 @@ impl RequestToHolder {
         Self::read(text).map_err(|error| {
             if Self::may_be_newer(&error) {
                 error.remedy_is(NEWER_VERSION_REMEDY)
+            } else if Self::armour_error(&error) == Some(&ArmourError::SeveralBlocks) {
+                Error::new(error.exit(), SeveralRequestsError)
+                    .remedy_is("save only the newest, which is usually at the top, to a file")
             } else {
                 error
             }
         })
+    }
+
+    /// What is wrong with the text around the request, if [`RequestToHolder::parse`] has failed at that.
+    #[must_use]
+    pub fn armour_error(error: &Error) -> Option<&ArmourError> {
+        match (
+            error.downcast_ref(),
+            error.downcast_ref(),
+            error.downcast_ref(),
+        ) {
+            (Some(SessionRequestError::Armour(error)), _, _)
+            | (_, Some(ChangeRequestError::Armour(error)), _)
+            | (_, _, Some(SplitConsentError::Armour(error))) => Some(error),
+            _ => None,
+        }
     }
 
     /// Whether [`RequestToHolder::parse`] has failed at an intact text whose kind, version or members this release does not know.

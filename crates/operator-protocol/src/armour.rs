@@ -173,6 +173,14 @@ impl ArmourKind {
     /// Extracts the document of this kind from a text. If an email thread has several, takes the least quoted one,
     /// which is the newest.
     pub fn read(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
+        self.read_block(text).map_err(|error| match error {
+            // Markup between the lines is no damage that sending the text again would cure.
+            _ if is_block_in_web_page(text) => NotPlainText::Document("a web page (HTML)").into(),
+            error => error,
+        })
+    }
+
+    fn read_block(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         let blocks = find_dta_blocks(text)?;
         let mut wanted = blocks
             .iter()
@@ -241,6 +249,17 @@ impl ArmourKind {
     }
 }
 
+/// Whether the text is an email with a block that was saved as HTML.
+fn is_block_in_web_page(text: &[u8]) -> bool {
+    text::decode_lossy(text).is_ok_and(|text| {
+        let start = text.trim_start().get(..5).unwrap_or_default();
+        let is_html = ["<!doc", "<html", "<head", "<meta", "<body"]
+            .iter()
+            .any(|tag| tag.eq_ignore_ascii_case(start));
+        is_html && text.contains("-----BEGIN")
+    })
+}
+
 /// The blocks that `dta` wrote, the least quoted first.
 fn find_dta_blocks(text: &[u8]) -> Result<Vec<PemBlock>, ArmourError> {
     if text.len() > MAX_ARMOUR_LEN {
@@ -304,6 +323,9 @@ impl ArmourError {
                  the ceremony's `--submit` flag"
             }
             Self::SeveralBlocks => "put each block in a separate file",
+            Self::NotText(NotPlainText::Document(_)) => {
+                "paste the block into a plain text file, or save the email's attachment"
+            }
             Self::TooLong(_) => "check that this is the file you meant",
             _ => "ask for the whole block again, preferably as an attachment",
         })

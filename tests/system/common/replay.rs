@@ -19,7 +19,9 @@ use super::{Dta, PASSPHRASE};
 const REFUSED: i32 = 4;
 
 /// Where the page words a reason itself: a part of the terminal's message, and a part of the page's.
-const REWORDED_REASONS: [(&str, &str); 6] = [
+const REWORDED_REASONS: [(&str, &str); 8] = [
+    ("not plain text", "which this page cannot read"),
+    ("is a saved email", "is a saved email"),
     ("may need a newer dta", "may need a newer page"),
     ("use the same version of dta", "may need a newer page"),
     (

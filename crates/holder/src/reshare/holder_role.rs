@@ -16,7 +16,7 @@ use operator_protocol::change::reshare::{
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::session::SessionPurpose;
-use quorum::{Holder, SetKind, Timestamp};
+use quorum::{Holder, SetKind, ShareHeader, Timestamp};
 
 use super::{ReviewedReshare, decrypt_new_share, privilege_changes};
 use crate::key_fingerprint::{ClaimedKeyOwner, ConfirmedKeyOwner};
@@ -24,7 +24,7 @@ use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, DecryptedShare, ShareFileError};
 use crate::session::{
     AnswerableSession, HolderCheckpointFile, IncomingSession, IncomingSessionWithShare,
-    VerifiedSession, verify_session, verify_with_share,
+    SessionRefusal, VerifiedSession, verify_session, verify_with_share,
 };
 use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
 
@@ -76,6 +76,15 @@ pub struct VerifiedReshareSession<'a> {
     old_share: Option<AnswerableSession<'a>>,
 }
 
+/// Whether the share is one of those that this request deals. The request is not verified yet, so the only use of the
+/// result is to leave that share out.
+#[must_use]
+pub fn is_dealt_by(request: &ManifestChangeRequest, share: &ShareHeader) -> bool {
+    let mut proposed = request.proposal.proposal.manifest.sets();
+    proposed.any(|(_, set)| set.set_id() == share.set_id)
+        && request.chain.find_set(&share.set_id).is_none()
+}
+
 /// Checks the session against what this holder has seen, and against the old share if there is one. Without a share, the
 /// plan identifies the D-TA by naming its manifest.
 pub fn verify_reshare_session<'a>(
@@ -87,6 +96,10 @@ pub fn verify_reshare_session<'a>(
 ) -> Result<VerifiedReshareSession<'a>> {
     let ManifestChangeRequest { session, chain, .. } = request;
     let purpose = SessionPurpose::Reshare;
+
+    if share.is_some_and(|share| is_dealt_by(request, &share.share().header())) {
+        return Err(SessionRefusal::ShareNotInUseYet.into());
+    }
 
     let verify = |share| {
         verify_with_share(IncomingSessionWithShare {
@@ -169,11 +182,7 @@ impl<'a> ProposedReshare<'a> {
 
         // The operator may have put another key under this holder's name.
         if role.is_empty() && self.has_namesake_of(holder.public()) {
-            return Err(refused(format!(
-                "the plan lists a different key under the name {}",
-                holder.name()
-            ))
-            .remedy_is("if you generated that key, use it; otherwise call the other holders"));
+            return Err(SessionRefusal::OtherKeyInPlan(holder.name().to_string()).into());
         }
 
         Ok(UnconfirmedReshareRole { role, to_confirm })
@@ -390,8 +399,12 @@ impl Signable for ReshareRole<'_> {
             "new set   ",
             format!("{}, epoch {}", new.set_id(), new.epoch()),
         ));
-        for (change, (_, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
+        for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
             lines.push(ReviewLine::text(change));
+            lines.push(ReviewLine::text(format!(
+                "Afterwards the {} has these holders:",
+                kind.noun()
+            )));
             lines.extend(review_lines::roster(set.roster(), holder));
         }
 

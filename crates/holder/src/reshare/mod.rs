@@ -9,7 +9,7 @@ mod review;
 
 pub use holder_role::{
     EARLIER_ONE_TIME_KEY_WARNING, ProposedReshare, ReshareRole, UnconfirmedReshareRole,
-    VerifiedReshareSession, verify_reshare_session,
+    VerifiedReshareSession, is_dealt_by, verify_reshare_session,
 };
 pub use one_time_key::{decrypt_new_share, generate_one_time_key};
 pub use review::{NewShareMismatch, ReviewedReshare, review_proposal};

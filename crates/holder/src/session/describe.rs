@@ -67,7 +67,10 @@ impl VerifiedSession<'_> {
         ]);
 
         let threshold = self.chain().current().unlock.threshold();
-        lines.push(ReviewLine::text(format!("It needs {threshold} holders:")));
+        lines.push(ReviewLine::text(match session.purpose {
+            SessionPurpose::Reshare => format!("Now it needs {threshold} holders:"),
+            _ => format!("It needs {threshold} holders:"),
+        }));
         lines.extend(review_lines::roster(self.roster(), reader));
         lines
     }

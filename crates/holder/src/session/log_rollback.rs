@@ -13,8 +13,8 @@ use quorum::{ManifestChain, ManifestHash};
 #[non_exhaustive]
 pub enum LogRollbackError {
     #[error(
-        "the authority shows an audit log of {}, but this holder has seen {seen}: the log was truncated \
-         or rolled back",
+        "the authority shows an audit log of {}, but this holder has seen {seen}: this is an earlier request, or \
+         the log was truncated or rolled back",
         pluralise(shown, "entry")
     )]
     Shorter {
@@ -38,8 +38,9 @@ pub enum LogRollbackError {
 }
 
 impl LogRollbackError {
-    pub(super) const REMEDY: &str = "do not answer, and call the other holders; run `dta holder forget-log` only if \
-     the operators have announced that they replaced a lost log";
+    pub(super) const REMEDY: &str = "use the newest request that you were sent. If this is the newest, do not \
+     answer, and call the other holders; run `dta holder forget-log` only if the operators have announced that they \
+     replaced a lost log";
 }
 
 pub(super) fn compare(

@@ -1,21 +1,54 @@
 //! Why a holder's tool refuses to answer a session, and what the holder can do about it.
 
+use std::path::Path;
+
 use operator_protocol::session::SessionPurpose;
-use quorum::{AuthorityId, Epoch, ManifestHash, ManifestNotPinned, ShareVerdict, Timestamp};
+use quorum::{
+    AuthorityId, Epoch, ManifestHash, ManifestNotPinned, Name, SetId, ShareHeader, ShareVerdict,
+    Timestamp,
+};
+use unicode_normalization::UnicodeNormalization;
 
 use super::log_rollback::LogRollbackError;
+use crate::keys::sharefile::{authority_in_file_name, file_name_mark};
 
 /// Why a holder's tool does not answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionRefusal {
     /// The share belongs to a different D-TA: either the share is the wrong one, or the D-TA is fake.
-    #[error("this share is for authority {share}, but the request comes from authority {asked}")]
+    #[error(
+        "this share is for {} (authority {:.8}), but the request comes from the D-TA {asked_name} (authority {:.8})",
+        share_name.as_ref().map_or("another D-TA".to_owned(), |name| format!("the D-TA {name}")),
+        share.to_string(),
+        asked.to_string()
+    )]
     OtherAuthority {
         share: AuthorityId,
+        /// According to the name of the share's file. See [`SessionRefusal::with_share_file`].
+        share_name: Option<String>,
         /// The genesis of the chain that was shown.
         asked: AuthorityId,
+        asked_name: Name,
     },
+    /// A reshare or a recovery has replaced the share's set.
+    #[error(
+        "this is an old share, which was replaced on {replaced}; the share in use has {} in its file name",
+        file_name_mark(*in_use)
+    )]
+    OldShare { replaced: Timestamp, in_use: SetId },
+    /// No manifest lists the share's set. Either its reshare was never committed, or the request hides that it was.
+    #[error(
+        "this share belongs to another set than the one in use, which is from {since} and has {} in its file names",
+        file_name_mark(*in_use)
+    )]
+    UnknownSet { since: Timestamp, in_use: SetId },
+    /// The share is from the very reshare that the request is about.
+    #[error("this is your new share of this reshare, so it is not in use yet")]
+    ShareNotInUseYet,
+    /// A new holder has the reader's name, and another key.
+    #[error("the plan lists a different key under the name {0}")]
+    OtherKeyInPlan(String),
     #[error("the session's {0} does not match the manifest that came with it")]
     NotOfThisManifest(&'static str),
     /// Not signed by a node of the current manifest.
@@ -35,7 +68,7 @@ pub enum SessionRefusal {
     FromTheFuture { created: Timestamp, now: Timestamp },
     /// The manifest is older than one that this holder has seen.
     #[error(
-        "the authority shows epoch {shown}, but this holder has seen epoch {seen}: its state was rolled back"
+        "the authority shows epoch {shown}, but this holder has seen epoch {seen}: this is an earlier request, or its state was rolled back"
     )]
     RolledBack {
         shown: Epoch,
@@ -73,12 +106,43 @@ pub enum SessionRefusal {
 base::into_error!(SessionRefusal => |_| base::ExitKind::Refused);
 
 impl SessionRefusal {
+    /// Adds what the name of the share's file says. A share itself does not name its D-TA.
+    #[must_use]
+    pub fn with_share_file(mut self, path: &Path, share: &ShareHeader) -> Self {
+        if let Self::OtherAuthority { share_name, .. } = &mut self {
+            *share_name = authority_in_file_name(path, share);
+        }
+        self
+    }
+
+    /// Whether the share is plainly that of a D-TA with another name. Under the same name, the D-TA may be a fake.
+    #[must_use]
+    pub fn is_other_name(&self) -> bool {
+        // A file's name has no accents, and no spaces or punctuation.
+        let letters = |name: &str| String::from_iter(name.nfd().filter(|c| c.is_alphanumeric()));
+        matches!(self, Self::OtherAuthority { share_name: Some(own), asked_name, .. } if letters(own) != letters(asked_name.as_str()))
+    }
+
     /// What the holder can do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
+            Self::OtherAuthority { .. } if self.is_other_name() => {
+                Some("use your share of the D-TA that asks. If you have none, tell the operator")
+            }
             Self::OtherAuthority { .. } => Some(
                 "use your share for this authority. If you have already done so, do not answer, and call the other holders",
+            ),
+            Self::OldShare { .. } => Some("use the share from the latest ceremony"),
+            Self::UnknownSet { .. } => Some(
+                "if this share is from a reshare that was aborted or is unfinished, use your current share, or none if \
+                 you are new; otherwise do not answer, and call the other holders",
+            ),
+            Self::ShareNotInUseYet => {
+                Some("keep it, and leave it out. To consent, pass your current share instead")
+            }
+            Self::OtherKeyInPlan(_) => Some(
+                "if you generated a key twice, use the other key file, and keep that one; otherwise call the other holders",
             ),
             Self::NotOfThisManifest(_)
             | Self::NotSigned
@@ -86,10 +150,11 @@ impl SessionRefusal {
             | Self::Purpose { .. } => {
                 Some("do not answer; tell the operator and the other holders")
             }
-            Self::RolledBack { .. }
-            | Self::Forked(_)
-            | Self::SeenManifestMissing(_)
-            | Self::DealtManifestMissing(_) => {
+            Self::RolledBack { .. } | Self::Forked(_) | Self::SeenManifestMissing(_) => Some(
+                "use the newest request that you were sent. If this is the newest, do not answer; compare the manifest \
+                 hash with the other holders",
+            ),
+            Self::DealtManifestMissing(_) => {
                 Some("do not answer; compare the manifest hash with the other holders")
             }
             Self::NotPinned(_) => Some(
@@ -101,12 +166,6 @@ impl SessionRefusal {
             ),
             Self::FromTheFuture { .. } => Some("correct this machine's clock, then try again"),
             Self::NotOnRoster { .. } => Some("use the key of a current holder of this authority"),
-            Self::Share(ShareVerdict::OtherSet {
-                kind: None, set_id, ..
-            }) if set_id.is_marked() => Some(
-                "if this share is from a reshare that was aborted, use your current share; otherwise do not \
-                 answer, and call the other holders",
-            ),
             Self::Share(verdict) => verdict.remedy(),
             Self::CannotEncrypt => Some("ask the operator to open another session"),
         }
@@ -117,7 +176,10 @@ impl SessionRefusal {
     pub fn verdict(&self) -> Option<&'static str> {
         match self {
             Self::Share(verdict) => Some(verdict.as_str()),
-            Self::OtherAuthority { .. } => Some("other-set"),
+            Self::OtherAuthority { .. } | Self::UnknownSet { .. } | Self::ShareNotInUseYet => {
+                Some("other-set")
+            }
+            Self::OldShare { .. } => Some("stale-epoch"),
             _ => None,
         }
     }

@@ -11,8 +11,8 @@ use operator_protocol::session::{
     share_encryption,
 };
 use quorum::{
-    FormatVersion1, Holder, HolderSet, HolderSigningKey, Manifest, ManifestChain, ManifestHash,
-    Name, SetKind, ShareCollector, ShareHeader, ShareVerdict, Timestamp,
+    Epoch, FormatVersion1, Holder, HolderSet, HolderSigningKey, Manifest, ManifestChain,
+    ManifestHash, Name, SetKind, ShareCollector, ShareHeader, ShareVerdict, Timestamp,
 };
 
 use super::checkpoint_file::{HolderCheckpointFile, ManifestComparison, NodeSelfReport};
@@ -128,7 +128,8 @@ pub fn verify_with_share(
 ) -> Result<AnswerableSession<'_>, SessionRefusal> {
     let IncomingSessionWithShare { holder, share, .. } = input;
     let header = share.share().header();
-    let (verified, slot) = verify_for_signer(input.incoming_session(), holder, Some(&header))?;
+    let (verified, slot) = verify_for_signer(input.incoming_session(), holder, Some(&header))
+        .map_err(|refusal| refusal.with_share_file(&share.path, &header))?;
 
     // Check the share as the authority will, so that a damaged share, or somebody else's, never leaves this machine.
     match ShareCollector::new(input.chain).refusal_for(slot.index, share.encoded()) {
@@ -158,7 +159,9 @@ pub fn verify_for_signer<'a>(
     if let Some(share) = share.filter(|share| share.genesis != id) {
         return Err(SessionRefusal::OtherAuthority {
             share: share.genesis,
+            share_name: None,
             asked: id,
+            asked_name: incoming.chain.current().authority.clone(),
         });
     }
 
@@ -178,7 +181,14 @@ pub fn verify_for_signer<'a>(
         }));
     }
 
+    // Nor is a new holder, who may have brought the share of a reshare that has not taken effect.
     let set = &incoming.chain.current().unlock;
+    let in_use = set.set_id();
+    if share.is_some_and(|share| incoming.chain.find_set(&share.set_id).is_none()) {
+        let since = first_created(incoming.chain, |epoch| epoch == set.epoch());
+        return Err(SessionRefusal::UnknownSet { since, in_use });
+    }
+
     let slot = set
         .holder_by_key(&holder.public().sign_key)
         .ok_or_else(|| SessionRefusal::NotOnRoster {
@@ -190,7 +200,13 @@ pub fn verify_for_signer<'a>(
         // The share must be of the current set. Only then does its set id vouch for the manifest
         // that the authority sent.
         let checked = ShareCollector::new(incoming.chain).check_header(slot.index, share);
-        checked.map_err(SessionRefusal::Share)?;
+        checked.map_err(|verdict| match verdict {
+            ShareVerdict::StaleEpoch { epoch, .. } => SessionRefusal::OldShare {
+                replaced: first_created(incoming.chain, |later| later > epoch),
+                in_use,
+            },
+            other => SessionRefusal::Share(other),
+        })?;
         verified.evidence = ChainEvidence::Share;
     }
 
@@ -290,6 +306,13 @@ fn check_committed(chain: &ManifestChain) -> Result<(), SessionRefusal> {
     }
 
     Ok(())
+}
+
+/// When the first manifest with a wanted epoch was created, or else the current one.
+fn first_created(chain: &ManifestChain, is_wanted: impl Fn(Epoch) -> bool) -> Timestamp {
+    let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+    let first = manifests.find(|manifest| is_wanted(manifest.unlock.epoch()));
+    first.unwrap_or(chain.current()).created
 }
 
 fn manifest_in(chain: &ManifestChain, hash: ManifestHash) -> Option<&Manifest> {

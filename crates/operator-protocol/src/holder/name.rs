@@ -61,9 +61,13 @@ impl FromStr for HolderName {
         let is_allowed =
             |c: char| " ._-@'".contains(c) || (c.is_alphanumeric() && c.identifier_allowed());
         let why = if let Some(other) = name.chars().find(|c| !is_allowed(*c)) {
+            // Any other character may be invisible, or look like one that is allowed.
+            let shown = match other.is_ascii_graphic() {
+                true => format!("\"{other}\""),
+                false => format!("U+{:04X}", u32::from(other)),
+            };
             format!(
-                "it contains the character U+{:04X}; use only letters, digits, spaces and . _ - @ '",
-                u32::from(other)
+                "it contains the character {shown}; use only letters, digits, spaces and . _ - @ '"
             )
         } else if let Err(error) = name.parse::<quorum::Name>() {
             error.to_string()

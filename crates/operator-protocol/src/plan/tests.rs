@@ -89,7 +89,7 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
                 line(&bad, "m = 4")
             ),
             format!(
-                "line {second}: `unlock.holders[2].name` is not valid: \"holder/2\" is not a valid holder name: it contains the character U+002F; use only letters, digits, spaces and . _ - @ '"
+                "line {second}: `unlock.holders[2].name` is not valid: \"holder/2\" is not a valid holder name: it contains the character \"/\"; use only letters, digits, spaces and . _ - @ '"
             ),
             format!(
                 "line {}: `hsm.token_serial` is missing; expected a string",

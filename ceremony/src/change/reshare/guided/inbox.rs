@@ -3,8 +3,10 @@
 //! Anybody may have written these files. One that does not count is reported, and does not hold up the others.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use base::error::error_chain;
+use base::text::NotPlainText;
 use base::{ExitKind, Result, files};
 use cli_support::instance_files::entries;
 use cli_support::operator_client::OperatorSocketArgs;
@@ -13,6 +15,8 @@ use operator_protocol::armour::{ArmourError, MAX_ARMOUR_LEN};
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareAnswerError, ReshareTranscript};
 use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::session::SessionDocument;
+use quorum::Timestamp;
 
 use crate::change::reshare::submit;
 use crate::cli::approvals;
@@ -57,7 +61,7 @@ pub(super) fn submit_answers(
     socket: &OperatorSocketArgs,
     request: &ManifestChangeRequest,
 ) -> Result<Vec<String>> {
-    let mut refused = Vec::new();
+    let mut refused = unreadable_answers(&request.session.session);
     for (file, answer) in read_answers() {
         let name = file.display();
         match answer {
@@ -102,16 +106,92 @@ fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
     let mut answers = Vec::new();
     for (file, text) in received_files() {
         match ReshareAnswer::from_armour(&text) {
-            Err(ReshareAnswerError::Armour(
-                ArmourError::NoBegin(_)
-                | ArmourError::OtherKind { .. }
-                | ArmourError::NotText(_)
-                | ArmourError::TooLong(_),
-            )) => {}
+            Err(ReshareAnswerError::Armour(error)) if has_no_block(&error) => {}
             answer => answers.push((file, answer)),
         }
     }
     answers
+}
+
+/// Whether a text has nothing that could be the block of an answer to a reshare.
+fn has_no_block(error: &ArmourError) -> bool {
+    matches!(
+        error,
+        ArmourError::NoBegin(_)
+            | ArmourError::OtherKind { .. }
+            | ArmourError::NotText(_)
+            | ArmourError::TooLong(_)
+    )
+}
+
+/// A line for each file that [`read_answers`] passes over, although somebody has probably put it here as an answer.
+fn unreadable_answers(session: &SessionDocument) -> Vec<String> {
+    let mut paths = entries(Path::new(".")).unwrap_or_default();
+    paths.sort();
+
+    let mut lines = Vec::new();
+    for path in paths.iter().filter(|path| !is_secret(path)) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if let Some(reason) = why_unreadable(path, &name, session) {
+            lines.push(format!("{}: {reason}", name.replace(char::is_control, "?")));
+        }
+    }
+    lines
+}
+
+/// `None` for a file that [`read_answers`] returns, and for one that does not look like an answer.
+fn why_unreadable(path: &Path, name: &str, session: &SessionDocument) -> Option<String> {
+    // The holders' tools put the beginning of the session's id into an answer's name.
+    let is_named_so = name.to_lowercase().contains("answer")
+        || name.contains(&format!("{:.8}", session.session.to_string()));
+    if !path.is_file() {
+        return is_named_so
+            .then(|| "it is not a file; put the answers directly into this directory".to_owned());
+    }
+
+    let text = match files::read(path, MAX_ARMOUR_LEN as u64) {
+        Ok(text) => text,
+        Err(error) => return is_named_so.then(|| error_chain(&error)),
+    };
+    let error = match ReshareAnswer::from_armour(&text) {
+        Err(ReshareAnswerError::Armour(error)) if has_no_block(&error) => error,
+        _ => {
+            return plain_name(path)
+                .is_none()
+                .then(|| "its name is hidden, or has a control character; rename it".to_owned());
+        }
+    };
+
+    let is_answer = match &error {
+        ArmourError::OtherKind { found, .. } => found.ends_with("answer"),
+        // A compressed document does not show its text, so each one counts that has arrived since the request.
+        ArmourError::NotText(NotPlainText::Document(_)) if is_newer(path, session.created) => true,
+        _ => is_named_so || mentions_an_answer(&text),
+    };
+    let remedy = match &error {
+        ArmourError::OtherKind { .. } => "ask that holder to answer the reshare's request",
+        _ => error.remedy().unwrap_or_default(),
+    };
+    is_answer.then(|| format!("{error} (try: {remedy})"))
+}
+
+/// Whether the bytes have the end of an answer's first or last line, in UTF-8 or UTF-16.
+fn mentions_an_answer(bytes: &[u8]) -> bool {
+    String::from_utf8_lossy(bytes)
+        .replace('\0', "")
+        .contains("RESHARE ANSWER-----")
+}
+
+fn is_newer(path: &Path, time: Timestamp) -> bool {
+    let since = UNIX_EPOCH + Duration::from_secs(time.unix_seconds());
+    path.metadata()
+        .and_then(|it| it.modified())
+        .is_ok_and(|modified| modified >= since)
+}
+
+fn is_secret(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|it| SECRET_EXTENSIONS.iter().any(|secret| it == *secret))
 }
 
 /// The files in the current directory that may be answers, each with its content.
@@ -122,11 +202,7 @@ pub(crate) fn received_files() -> impl Iterator<Item = (PathBuf, zeroize::Zeroiz
             .iter()
             .filter_map(|file| plain_name(file)),
     );
-    names.retain(|file| {
-        !SECRET_EXTENSIONS
-            .iter()
-            .any(|secret| file.extension().is_some_and(|it| it == *secret))
-    });
+    names.retain(|file| !is_secret(file));
     names.sort();
 
     names.into_iter().filter_map(|file| {

@@ -153,12 +153,17 @@ impl GuidedReshare {
     /// Opens the reshare unless it is open, writes its request, and submits the answers in this directory.
     fn collect_answers(&self) -> Result<(CeremonyPlan, OpenReshare)> {
         let (plan, open) = self.join_or_open()?;
+        let earlier = self.files.read_request()?;
         if self.files.write_request(&open.request)? {
-            print_diagnostic(
-                "note: ",
+            let text = format!(
                 "the earlier request has ended, because it expired or was aborted, or the D-TA was locked or restarted. \
-                 Every holder must answer the new request, and destroy any share that the earlier one gave them.",
+                 Every holder must answer the new request, and destroy any share that the earlier one gave them.{}",
+                earlier
+                    .as_ref()
+                    .map(next_steps::void_share_marks)
+                    .unwrap_or_default()
             );
+            print_diagnostic("note: ", &text);
         }
 
         let refused = inbox::submit_answers(&self.steps.socket, &open.request)?;
@@ -447,6 +452,7 @@ impl GuidedReshare {
         }
 
         let has_dealt = was_open || self.files.request.exists();
+        let request = self.files.read_request().ok().flatten();
         self.files.remove_request()?;
         let plan = self.files.set_plan_aside()?;
         if !was_open && plan.is_none() {
@@ -466,6 +472,7 @@ impl GuidedReshare {
             format!("The reshare is cancelled, and the shares of epoch {epoch} stay valid.");
         if has_dealt {
             outcome += &format!(" Holders destroy only a share of epoch {}.", epoch + 1);
+            outcome.extend(request.as_ref().map(next_steps::void_share_marks));
         }
         print_wrapped("", &outcome);
         if let Some(plan) = plan {

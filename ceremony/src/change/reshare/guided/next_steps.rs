@@ -4,8 +4,10 @@ use base::plural::pluralise;
 use base::{Error, Result};
 use cli_support::output::{self, AwaitedParty, is_json, print_json};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
+use holder::keys::sharefile::file_name_mark;
 use holder::plan_approval::summary;
 use operator_protocol::approval::TooFewApprovals;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::operator::AcceptedShare;
 use operator_protocol::plan::CeremonyPlan;
@@ -41,6 +43,14 @@ pub(super) fn print_plan(plan: &CeremonyPlan, current: &Manifest, files: &Reshar
     if plan.domain.is_none() && current.domain.is_some() {
         print_line("The recovery quorum stays as it is.");
     }
+}
+
+/// A further sentence that tells holders how to recognise the shares of a request that has ended without a commit.
+pub(super) fn void_share_marks(request: &ManifestChangeRequest) -> String {
+    let sets = request.proposal.proposal.manifest.sets();
+    let dealt = sets.filter(|(_, set)| request.chain.find_set(&set.set_id()).is_none());
+    let marks = Vec::from_iter(dealt.map(|(_, set)| file_name_mark(set.set_id())));
+    format!(" Such a share has {} in its file name.", marks.join(" or "))
 }
 
 pub(super) fn print_not_counted(lines: &[String]) {

@@ -89,7 +89,7 @@ impl ReshareFiles {
     }
 
     /// `None` if there is no such file. Refuses a file that is not a request, because somebody else wrote it.
-    fn read_request(&self) -> Result<Option<ManifestChangeRequest>> {
+    pub(super) fn read_request(&self) -> Result<Option<ManifestChangeRequest>> {
         if !self.request.exists() {
             return Ok(None);
         }

@@ -96,9 +96,9 @@ impl ShareFileError {
             Self::NotAShareFile(_) | Self::EncryptedWithPassphrase(_) => {
                 Some("pass the file that ends in .share")
             }
-            Self::NotForThisHolder { .. } => {
-                Some("use your own share; a holder cannot enter somebody else's")
-            }
+            Self::NotForThisHolder { .. } => Some(
+                "use your own share; a holder cannot enter somebody else's. If you generated a key twice, use the other key file",
+            ),
             Self::OtherKey { .. } => Some(
                 "plug in the right hardware key; if it is already plugged in, run `dta holder new` again with the \
                  recipient that its plugin lists",

@@ -27,7 +27,9 @@ use super::{AgePluginPrompts, HolderSecrets, plugin, with_stack_wipe};
 #[cfg(unix)]
 pub use disk::{ShareFileMetadata, decrypt_file, inspect, open, write};
 pub use error::ShareFileError;
-pub use name::{ShareFileLabel, ShareFileName, ShareFileNameError};
+pub use name::{
+    ShareFileLabel, ShareFileName, ShareFileNameError, authority_in_file_name, file_name_mark,
+};
 
 const PIN_SHARE_HEADER: &[u8] = b"dta share file v1 pin\n";
 const HEADER_PREFIX: &[u8] = b"dta share file ";
@@ -115,13 +117,19 @@ impl<'a> ShareCopyOptions<'a> {
 pub struct DecryptedShare {
     share: HolderShare,
     encoded: Zeroizing<Vec<u8>>,
+    /// Where the share was read from, for messages.
+    pub(crate) path: PathBuf,
 }
 
 impl DecryptedShare {
     /// Decodes a share. `path` names its source in errors.
     pub fn decode(encoded: Zeroizing<Vec<u8>>, path: &Path) -> Result<Self, ShareFileError> {
         match HolderShare::decode(&encoded) {
-            Ok(share) => Ok(Self { share, encoded }),
+            Ok(share) => Ok(Self {
+                share,
+                encoded,
+                path: path.to_owned(),
+            }),
             Err(source) => Err(ShareFileError::Share {
                 path: path.to_owned(),
                 source,

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use quorum::{Epoch, Name, SetId, SetKind, ShareIndex};
+use quorum::{Epoch, Name, SetId, SetKind, ShareHeader, ShareIndex};
 use unicode_normalization::UnicodeNormalization;
 
 /// The beginning of the name, for people: `east-unlock-alice-`. No program relies on it, and older files have none.
@@ -63,6 +63,20 @@ impl ShareFileLabel {
     pub fn file_name(&self, end: ShareFileName) -> String {
         format!("{}{end}", self.0)
     }
+}
+
+/// The first digits of a set's id, by which people tell the files of its shares from all others.
+#[must_use]
+pub fn file_name_mark(set_id: SetId) -> String {
+    set_id.to_string().chars().take(8).collect()
+}
+
+/// The name of a share's D-TA, if its file still has the name that the ceremony gave it.
+#[must_use]
+pub fn authority_in_file_name(path: &Path, share: &ShareHeader) -> Option<String> {
+    let label = ShareFileLabel::from_path(path, share.set_id);
+    let (authority, _) = label.authority_and_kind(&share.holder)?;
+    Some(authority.to_owned())
 }
 
 fn sanitise_char(c: char) -> char {
