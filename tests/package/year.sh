@@ -68,7 +68,7 @@ found_for_real() {
   exits 1 typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log"
   grep -q usermod "$work/group.log"
   on "$1" usermod -aG softhsm dta-hsm
-  exits 4 follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
+  exits 6 follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
     "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
   on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   follow "$1" "${found[1]}"
@@ -142,11 +142,11 @@ for dta in east west north; do
   # The holders have their own files. A trial's HSM, PIN and CA are on its disk, so its operator has kept copies.
   mkdir "$work/people/$dta"
   cp "$work/$dta"/root/{*.holder*,"$dta"-ceremony/*.share} "$work/people/$dta"
-  answers=("${PIN[@]}" "${TLS[@]}" "next holder" ann.holder "next holder" ben.holder)
+  answers=("${PIN[@]}" "${TLS[@]}" "Key file*" ann.holder "Key file*" ben.holder)
   if [ "$dta" = north ]; then
     cp "$work"/north/etc/dta/north/{tls.pem,tls.key} "$work/people/north"
     pin=$(<"$work/north/etc/dta/north/pin")
-    answers=("PIN of the token" "$pin" "Type it again" "$pin" "certificate file*" tls.pem "key file" tls.key "next holder" nina.holder)
+    answers=("PIN of the token" "$pin" "Type it again" "$pin" "certificate file*" tls.pem "key file" tls.key "Key file*" nina.holder)
   fi
   destroy "$dta"
   visit kim https://login.example/

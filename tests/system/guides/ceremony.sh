@@ -181,16 +181,21 @@ bring admin-2 admin ann bea
 follow 'reference/ceremonies/hsms.md#Renew the set' 2
 follow 'reference/ceremonies/hsms.md#Finish a change' 1
 
-# --- With holders who cannot travel --------------------------------------------------------------
+# --- A reshare and drills by email ---------------------------------------------------------------
 
 new_machine afar
 rm -rf ceremony east-reshare-* east.backup ./*-request.txt ./*-drill.txt report.json taken
 enter olga
-follow 'reference/by-hand/dta.md#With holders who cannot travel' 1
+dta holder new olga
+dta ceremony plan --authority east --m 1 --instance east --holder-pub olga.holder.pub >plan.toml
+dta ceremony run plan.toml --out ceremony --instance east
+systemctl enable --now dta@east.target
 SHARE=$(share ceremony unlock olga)
-follow 'reference/by-hand/dta.md#With holders who cannot travel' 2
+dta unlock --share "$SHARE" --holder-key olga.holder
 enter
-if follow 'reference/by-hand/dta.md#With holders who cannot travel' 3; then exit 1; fi
+if dta reshare --remove olga --m 2 --add alice.holder.pub --add bob.holder.pub --add carol.holder.pub \
+  --domain-m 2 --domain-pub fred.holder.pub --domain-pub gina.holder.pub --domain-pub hans.holder.pub \
+  --approver-pub xena.holder.pub --approver-pub yves.holder.pub; then exit 1; fi
 approve east-reshare-2.toml
 enter olga
 bring ceremony unlock olga
@@ -202,7 +207,8 @@ for name in "${by_mail[@]}"; do
   dta answer "${reshare[@]}" --holder-key "$name.holder" --dir taken --out "$name-afar.txt"
 done
 second_round taken "${by_mail[@]}"
-follow 'reference/by-hand/dta.md#With holders who cannot travel' 4
+dta reshare
+dta backup --out east.backup
 
 follow 'guide/ceremonies/unlocking.md#A remote drill' 1
 SHARE=$(share taken unlock alice)

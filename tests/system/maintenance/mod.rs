@@ -15,6 +15,7 @@ mod network;
 mod off_site;
 mod recovering;
 mod rekeying;
+mod remote_holders;
 mod removing;
 mod resharing;
 mod restoring;

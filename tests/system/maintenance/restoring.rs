@@ -752,13 +752,14 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
             "Are this D-TA's other machines permanently shut down? [y/N] ",
             "y",
         )
-        .answer("next holder: ", "../east.holder")
-        .answer("Forget the old log? [y/N] ", "y");
+        .expect("dta restore ../east-kept/folder --root . --remote-holders")
+        .answer("Key file", "../east.holder");
     attended
         .answer("Passphrase for", PASSPHRASE)
         .expect("Share file: ");
     attended
-        .answer("Give your share? [y/N] ", "y")
+        .expect("A NEW LOG")
+        .answer("and give your share? [y/N] ", "y")
         .expect("is restored and unlocked");
     assert_eq!(attended.end().ok().matches("will claim the HSM").count(), 1);
 }

@@ -1,0 +1,420 @@
+//! A first ceremony and a restore whose holders never come to the machine. They work in `../home`, and get only the
+//! files that mail would bring.
+
+use holder::key_fingerprint::ClaimedKeyOwner;
+use operator_protocol::holder::HolderPublicKeys;
+
+use super::*;
+use crate::common::fingerprints::{entry_for, fingerprint_flags};
+use crate::common::page_driver::{AnswerTask, NativePageDriver, SavedAnswerFiles};
+use crate::common::pty::{Pty, PtyOptions};
+
+const PLAN: &str = "east-reshare-2.toml";
+const REQUEST: &str = "east-reshare-2-request.txt";
+const INIT: &str = "dta init east --root . --yes";
+const TWO_HOLDERS: &str =
+    "--m 2 --holder-pub ../home/ann.holder.pub --holder-pub ../home/ben.holder.pub";
+const ADD_CUSTOMER: &str = "dta customer add acme --key ../home/acme.pub";
+const NOT_YET: &str =
+    "until its real holders have their shares, and the share of its temporary holder is void";
+
+fn home(world: &TestDeployment, file: &str) -> PathBuf {
+    world.path().join("home").join(file)
+}
+
+/// A running D-TA with its temporary holder, and the command that has begun it. `people` are flags.
+fn begin(world: &TestDeployment, people: &str) -> (DeployedMachine, String) {
+    let mut east = world.machine("east", "east");
+    east.sh("mkdir ../home; cd ../home; dta request new-key --out acme.key
+             for who in ann ben dee xena yves; do dta holder new $who --passphrase-file ../pass; done")
+        .ok();
+    let init = format!(
+        "{INIT} --remote-holders --public-authority localhost:{} --softhsm --self-signed {people}",
+        free_port()
+    );
+    east.sh(&init).failed(WAITING);
+    east.start();
+    (east, init)
+}
+
+/// Runs a command that must wait, and returns for whom: the party, and then the names.
+#[track_caller]
+fn awaited(machine: &DeployedMachine, command: &str) -> String {
+    let output = machine.sh(&format!("{command} --json"));
+    assert_eq!(output.code, WAITING, "{output:?}");
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    format!("{} {}", report["waiting_for"], report["names"]).replace('"', "")
+}
+
+fn roles(world: &TestDeployment, name: &str) -> [ClaimedKeyOwner; 2] {
+    let public = fs::read(home(world, &format!("{name}.holder.pub"))).unwrap();
+    ClaimedKeyOwner::roles_of(&HolderPublicKeys::parse(&public).unwrap())
+}
+
+/// What a holder brings to the page, who has not heard anybody's fingerprint yet.
+fn handover_task(world: &TestDeployment, east: &DeployedMachine, name: &str) -> AnswerTask {
+    let key = home(world, &format!("{name}.holder"));
+    AnswerTask {
+        plan: Some(east.root.join(PLAN)),
+        ..AnswerTask::new("reshare", east.root.join(REQUEST), key, None)
+    }
+}
+
+fn send(saved: &SavedAnswerFiles, machine: &DeployedMachine) {
+    let name = saved.answer.file_name().unwrap();
+    fs::rename(&saved.answer, machine.root.join(name)).unwrap();
+}
+
+/// A holder answers the handover with `dta answer`.
+fn take_share(east: &DeployedMachine, name: &str, flags: &str) -> CommandOutput {
+    east.sh(&format!(
+        "rm -f {name}.txt; dta answer {REQUEST} --purpose reshare --plan {PLAN} --holder-key ../home/{name}.holder \
+           --passphrase-file ../pass --dir ../home --out {name}.txt {flags}"
+    ))
+}
+
+fn all_fingerprints(east: &DeployedMachine) -> String {
+    fingerprint_flags(&east.root.join(PLAN)).join(" ")
+}
+
+/// The machine to which the D-TA is restored as far as its unlock, and the command that goes on.
+fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, String) {
+    lost.lose();
+    let mut east = world.machine("east2", "east");
+    let restore = "dta restore ../east-kept/folder --root . --yes --pin-file ../east-kept/pin \
+        --tls-key ../east-kept/tls.key";
+    east.sh("mkdir -p var/lib; cp -a ../east-kept/dta-hsm var/lib")
+        .ok();
+    let first = east.sh(restore);
+
+    // The operator reads what is particular to this D-TA, and nothing that every D-TA has.
+    assert_output_contains(&first.stdout, "libsofthsm2.so");
+    assert!(!first.stdout.contains("operator_socket"), "{first:?}");
+    assert!(!first.stdout.contains("sign_key"), "{first:?}");
+    first.failed(WAITING);
+    east.start();
+    (east, restore.to_owned())
+}
+
+fn holders_caveat(east: &DeployedMachine) -> String {
+    let report = json(east.sh(
+        "rm -f report.html; dta audit report --log var/lib/dta/east/audit --vkey etc/dta/east/authority.vkey \
+           --out report.html --json",
+    ));
+    report["powers"]["holders"]["caveat"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+#[test]
+fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
+    let world = TestDeployment::new();
+    let people = format!(
+        "{TWO_HOLDERS} --domain-m 1 --domain-pub ../home/dee.holder.pub \
+         --approver-pub ../home/xena.holder.pub --approver-pub ../home/yves.holder.pub"
+    );
+    let (east, init) = begin(&world, &people);
+    let page = &mut NativePageDriver::default();
+
+    assert_eq!(awaited(&east, &init), "approvers [xena,yves]");
+    let approve = |who: &str| {
+        east.sh(&format!(
+            "dta ceremony approve {PLAN} --holder-key ../home/{who}.holder --passphrase-file ../pass"
+        ))
+        .ok()
+    };
+    approve("xena");
+    assert_eq!(awaited(&east, INIT), "approvers [yves]");
+    approve("yves");
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben,dee]");
+
+    // The operator's consent proves nothing, so a holder must have heard every other person's fingerprint.
+    let unheard = handover_task(&world, &east, "ann").read(page).unwrap_err();
+    assert_output_contains(&unheard.text, "but you gave 0");
+    let everybody = ["ann", "ben", "dee", "xena", "yves"].map(|name| roles(&world, name));
+    let mut shares = Vec::new();
+    for name in ["ann", "ben"] {
+        let mut task = handover_task(&world, &east, name);
+        task.confirmed_fingerprints
+            .extend(everybody.iter().flatten().map(entry_for));
+        assert_output_contains(task.read(page).unwrap().text, "FIRST CEREMONY");
+        let saved = task.answer(page).unwrap();
+        send(&saved, &east);
+        shares.extend(saved.new_shares);
+    }
+    assert_eq!(awaited(&east, INIT), "holders [dee]");
+    send(
+        &handover_task(&world, &east, "dee").answer(page).unwrap(),
+        &east,
+    );
+
+    assert_output_contains(east.sh("dta init east --root .").failed(2), "pass --yes");
+    assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
+    assert_eq!(json(east.sh(&format!("{init} --json")))["changed"], true);
+    east.sh(ADD_CUSTOMER).ok();
+    assert_eq!(
+        east.sh("find . -name '*.share' -o -name 'temporary-init-*'")
+            .ok(),
+        ""
+    );
+    east.sh(&format!(
+        "dta ceremony verify --transcript east-reshare-2/transcript-2.json --plan {PLAN} \
+           --vkey east-ceremony/authority.vkey --manifest east-ceremony/manifest.json --manifest east-reshare-2/manifest-2.json"
+    ))
+    .ok();
+    let caveat = holders_caveat(&east);
+    assert_output_contains(
+        &caveat,
+        "with a temporary holder whose share is void since entry",
+    );
+    assert_output_contains(&caveat, "No customer was added before that.");
+
+    // A script repeats its command from anywhere.
+    let elsewhere = format!(
+        "cd ../home; {} --json",
+        init.replace("--root .", "--root ../east")
+    );
+    assert_eq!(json(east.sh(&elsewhere))["changed"], false);
+
+    // An unlock by email leaves the holders with a record of the log.
+    let mut unlock = |machine: &DeployedMachine, name: &str, share: &PathBuf| {
+        let request = machine.root.join("east-unlock-request.txt");
+        let key = home(&world, &format!("{name}.holder"));
+        let seen = home(&world, &format!("{name}.holder.seen"));
+        let task = AnswerTask {
+            checkpoint_file: seen.exists().then_some(seen.clone()),
+            ..AnswerTask::new("unlock", request, key, Some(share.clone()))
+        };
+        let shown = task.read(page).unwrap().text;
+        let saved = task.answer(page).unwrap();
+        send(&saved, machine);
+        fs::rename(saved.checkpoint_file.unwrap(), seen).unwrap();
+        shown
+    };
+    east.sh("dta lock").ok();
+    assert_eq!(awaited(&east, &init), "holders [ann,ben]");
+    assert!(!unlock(&east, "ann", &shares[0]).contains("RESTORED"));
+    unlock(&east, "ben", &shares[1]);
+    east.sh(&format!("{INIT}; dta backup --root .")).ok();
+
+    let (east, restore) = restore(&world, east);
+    assert_output_contains(east.sh(&restore).failed(WAITING), "add --remote-holders");
+    let remote = format!("{restore} --remote-holders");
+    let told = east.sh(&remote);
+    let backup = east
+        .sh("sha256sum $(ls ../east-kept/folder/*.backup | tail -n 1) | cut -c-64")
+        .ok();
+    assert_output_contains(&told.stdout, backup.trim());
+    told.failed(WAITING);
+
+    let shown = unlock(&east, "ann", &shares[0]);
+    for part in ["RESTORED from a backup", "A NEW LOG", backup.trim()] {
+        assert_output_contains(&shown, part);
+    }
+    assert_eq!(awaited(&east, &remote), "holders [ben]");
+
+    // A script has compared no fingerprint. A person at a terminal has.
+    let answer = format!(
+        "answer east-unlock-request.txt --purpose unlock --holder-key ../home/ben.holder --share {} --out ben.txt",
+        shares[1].display()
+    );
+    let refusal = east
+        .sh(&format!("dta {answer} --passphrase-file ../pass"))
+        .failed(4);
+    assert_output_contains(&refusal, backup.trim());
+    assert_output_contains(
+        &refusal,
+        "`dta holder forget-log --holder-key FILE --authority ",
+    );
+    let place = PtyOptions {
+        directory: &east.root,
+        environment: &[],
+        term: "dumb",
+    };
+    let mut ben = Pty::start(place, answer.as_str());
+    ben.answer("Passphrase for", PASSPHRASE)
+        .expect(backup.trim())
+        .answer(
+            "Do you confirm this backup, and give your share? [y/N] ",
+            "y",
+        );
+    ben.end().ok();
+
+    assert_output_contains(east.sh(&restore).ok(), "is restored and unlocked");
+    east.sh("dta customer show acme; test ! -e east-unlock-request.txt")
+        .ok();
+}
+
+#[test]
+fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
+    let world = TestDeployment::new();
+    let (mut east, init) = begin(&world, TWO_HOLDERS);
+    assert_eq!(awaited(&east, &init), "holders [ann,ben]");
+
+    let assert_closed = |east: &DeployedMachine| {
+        assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
+        assert_output_contains(east.findings("degraded"), "so this D-TA refuses customers");
+    };
+    assert_closed(&east);
+    assert_output_contains(
+        east.sh("dta audit export-key --out log.key").failed(6),
+        NOT_YET,
+    );
+    let temporary = "--holder-key east-ceremony/temporary-init-holder.holder \
+        --passphrase-file east-ceremony/temporary-init-holder.passphrase --share east-ceremony/*.share";
+    assert_output_contains(
+        east.sh(&format!("dta reshare --waive ben {temporary}"))
+            .failed(6),
+        NOT_YET,
+    );
+    assert_output_contains(
+        east.sh("cd ../home; dta init east --root ../east")
+            .failed(6),
+        "run this command in the directory where it began",
+    );
+    assert_output_contains(
+        east.sh(&format!("{INIT} --m 1")).failed(6),
+        "does not match --m",
+    );
+
+    east.servers.iter_mut().for_each(ServerProcess::kill);
+    east.start();
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    assert_closed(&east);
+    assert_output_contains(holders_caveat(&east), "NOT VOID yet");
+
+    east.sh("dta backup --root .; cp -a east-ceremony east-reshare-2.toml ..")
+        .ok();
+    let (east, restore) = restore(&world, east);
+    east.sh("cp -a ../east-ceremony ../east-reshare-2.toml .")
+        .ok();
+    assert_eq!(awaited(&east, &restore), "holders [temporary-init-holder]");
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    assert_closed(&east);
+
+    assert_output_contains(
+        take_share(&east, "ann", "").failed(2),
+        "the fingerprint of ben as a holder is missing",
+    );
+    for name in ["ann", "ben"] {
+        take_share(&east, name, &all_fingerprints(&east)).ok();
+    }
+    east.sh(&format!("{INIT}; {restore}; {ADD_CUSTOMER}")).ok();
+}
+
+#[test]
+fn a_holder_refuses_a_handover_after_which_the_operator_keeps_a_power() {
+    let world = TestDeployment::new();
+    let (east, init) = begin(&world, TWO_HOLDERS);
+    east.sh(&init).failed(WAITING);
+
+    let keeps_share =
+        "dta reshare --cancel; dta reshare --m 2 --add ../home/ann.holder.pub || test $? = 6";
+    east.sh(keeps_share).ok();
+    assert_output_contains(
+        take_share(&east, "ann", "").failed(4),
+        "the plan gives the operator's temporary holder a new share",
+    );
+
+    // Other people can be named after a cancellation.
+    east.sh("dta reshare --cancel").ok();
+    assert_eq!(
+        awaited(
+            &east,
+            &format!("{INIT} --holder-pub ../home/dee.holder.pub")
+        ),
+        "holders [dee]"
+    );
+
+    // By hand, the operator gives the genesis a recovery quorum of their own, under a real person's name.
+    let mut west = world.machine("west", "east");
+    let init = format!(
+        "{INIT} --public-authority localhost:{} --softhsm --self-signed --new-holder temporary-init-holder \
+           --domain-m 1 --domain-pub dee.holder.pub --holder-key dee.holder --passphrase-file ../pass --passphrase-file ../pass",
+        free_port()
+    );
+    west.sh(&format!(
+        "dta holder new dee --passphrase-file ../pass; {init}"
+    ))
+    .failed(WAITING);
+    west.start();
+    west.sh("dta unlock --holder-key temporary-init-holder.holder --passphrase-file ../pass --share east-ceremony/*unlock*.share")
+        .ok();
+    west.sh("dta reshare --remove temporary-init-holder --add ../home/ann.holder.pub")
+        .failed(WAITING);
+    assert_output_contains(
+        take_share(&west, "ann", "").failed(4),
+        "more than one temporary holder and one HSM",
+    );
+}
+
+#[test]
+fn customers_wait_until_the_temporary_seal_key_is_destroyed() {
+    let world = TestDeployment::new();
+    let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
+    east.sh(&init).failed(WAITING);
+    take_share(&east, "ann", "").ok();
+
+    // `dta reshare` keeps the old seal key while the off-site copy fails, which this one does after the commit.
+    let program = format!(
+        "#!/bin/sh\ncd {:?}\n{:?} status --root . --json | grep -qF '\"epoch\":1,' || exit 1\n\
+         rm -rf ../copy; cp -r \"$1\" ../copy\n",
+        east.root,
+        dta()
+    );
+    fs::write(east.root.join("etc/dta/east/copy-backup"), program).unwrap();
+    let reshare = east.sh("chmod +x etc/dta/east/copy-backup; dta reshare --root . --yes");
+    assert_output_contains(
+        &reshare.stderr,
+        "the reshare is committed, but not finished",
+    );
+    assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
+
+    east.sh("rm etc/dta/east/copy-backup").ok();
+    assert_output_contains(east.sh(INIT).ok(), "the temporary share is void");
+    east.sh(ADD_CUSTOMER).ok();
+}
+
+#[test]
+fn a_repeated_init_compares_its_flags_with_the_current_holders() {
+    let world = TestDeployment::new();
+    let mut east = world.dta("east");
+    east.sh(&format!(
+        "dta holder new heir --dir .. --passphrase-file ../pass
+         dta reshare --root . --yes --remove east --add ../heir.holder.pub --share ../east-shares/*.share {} \
+           --holder-key ../heir.holder --passphrase-file ../pass",
+        east.holder()
+    ))
+    .ok();
+
+    let init = |east: &DeployedMachine, flags: &str| {
+        east.sh(&format!("cd ..; dta init east --root east --json {flags}"))
+    };
+    assert_eq!(
+        json(init(&east, "--holder-pub heir.holder.pub --m 1"))["changed"],
+        false
+    );
+    assert_eq!(
+        json(init(&east, "--monitor-caller 127.0.0.9"))["changed"],
+        true
+    );
+    for flags in [
+        "--m 2",
+        "--domain-pub heir.holder.pub",
+        "--approver-pub heir.holder.pub",
+        "--new-holder east",
+    ] {
+        assert_output_contains(
+            init(&east, flags).failed(6),
+            "only a reshare changes the holders",
+        );
+    }
+
+    // The state answers while the authority is down.
+    east.servers.clear();
+    assert_output_contains(
+        init(&east, "--holder-pub east.holder.pub").failed(6),
+        "--holder-pub or --new-holder does not match this D-TA's current people; 1 of 1 holders unlock it: heir",
+    );
+}
