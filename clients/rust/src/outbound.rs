@@ -95,6 +95,10 @@ impl OutboundProxy {
             if !["https_proxy", "http_proxy", "no_proxy"].contains(&&*name.to_lowercase()) {
                 return Err("each line must begin with https_proxy= or no_proxy=".to_owned());
             }
+            // systemd makes such a comment a part of the value.
+            if value.contains(" #") {
+                return Err(format!("move the comment after {name} to its own line"));
+            }
             if value.contains('@') {
                 return Err(format!(
                     "everybody can read this file, so move USER:PASSWORD from {name} to {PASSWORD_FILE}"

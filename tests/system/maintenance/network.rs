@@ -84,6 +84,10 @@ fn a_login_keeps_the_proxy_of_its_set_up_also_after_a_restore_and_shows_nobody_t
             "echo https_proxy=socks5://localhost >outbound.env",
             "expected a line https_proxy=",
         ),
+        (
+            "echo 'no_proxy=a # ours' >>outbound.env",
+            "move the comment after no_proxy",
+        ),
         (": >outbound.env", "expected a line https_proxy="),
         (
             "sed -i s/.*:// outbound.password",
