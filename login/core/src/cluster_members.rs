@@ -29,6 +29,8 @@ pub struct VerifierDetails {
     pub checks_packed: bool,
     /// Whether the verifier gives each of its restrictions a generation, by which the others' anchors learn of it.
     pub numbers_restrictions: bool,
+    /// Whether the verifier updates the stored sizes of groups when it changes a user.
+    pub keeps_group_sizes: bool,
 }
 
 /// A verifier, as it last reported.

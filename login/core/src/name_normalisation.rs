@@ -197,17 +197,20 @@ pub(crate) fn normalise_email(address: &str) -> String {
 pub(crate) fn look_alike_test(text: &str) -> impl Fn(&str) -> bool {
     let look = |text: &str| String::from_iter(unicode_security::skeleton(text)).to_lowercase();
     let looks = move |text: &str| [look(text), look(&fold_name(text))];
-    // A page shows several blanks as one.
-    let plain = |text: &str| Vec::from_iter(normalise_email(text).split_whitespace()).join(" ");
-    let own = plain(text);
+    let own = plain_form(text);
     let own_looks = looks(text);
     let is_ascii = text.is_ascii();
 
     move |other| {
         let looks_alike = || looks(other).iter().any(|look| own_looks.contains(look));
         !own.is_empty()
-            && (plain(other) == own || (!(is_ascii && other.is_ascii()) && looks_alike()))
+            && (plain_form(other) == own || (!(is_ascii && other.is_ascii()) && looks_alike()))
     }
+}
+
+/// A name or an address without what a reader overlooks. A page shows several blanks as one.
+pub(crate) fn plain_form(text: &str) -> String {
+    Vec::from_iter(normalise_email(text).split_whitespace()).join(" ")
 }
 
 // --- Mail addresses

@@ -67,6 +67,17 @@ pub struct PostgresTraffic {
 
 thread_local! {
     static TRAFFIC: Cell<PostgresTraffic> = Cell::default();
+    static SQLITE_STEPS: Cell<i64> = const { Cell::new(0) };
+}
+
+/// How many steps SQLite's virtual machine has taken for this thread's statements.
+pub fn sqlite_steps() -> i64 {
+    SQLITE_STEPS.get()
+}
+
+pub(crate) fn count_sqlite_steps(statement: &rusqlite::Statement<'_>) {
+    let steps = statement.reset_status(rusqlite::StatementStatus::VmStep);
+    SQLITE_STEPS.set(SQLITE_STEPS.get() + i64::from(steps));
 }
 
 impl PostgresTraffic {

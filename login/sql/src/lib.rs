@@ -352,6 +352,14 @@ impl SqlSession<'_> {
         }
     }
 
+    /// Runs a script that may take minutes, such as building an index.
+    pub fn run_long_script(&self, sql: &str) -> Result<()> {
+        match &self.backend {
+            BackendSession::Sqlite(session) => session.run_script(sql),
+            BackendSession::Postgres(session) => session.run_long_script(sql),
+        }
+    }
+
     /// Runs a query and hands its rows to `take` as they arrive, so they need not fit into memory. On PostgreSQL,
     /// `take` must not use this session.
     pub fn for_each_row<E: From<Error>>(

@@ -889,7 +889,19 @@ impl<'s> LoginContext<'s> {
 
     /// Whether the console has a group for administrators, and none of its members can get in.
     pub fn lacks_an_administrator(&self) -> Result<bool> {
-        Ok(self.admin_group().is_some() && self.administrators()?.is_empty())
+        if self.admin_group().is_none() {
+            return Ok(false);
+        }
+
+        // Commands ask after each change. Finding all members reads every user, so the last one found comes first.
+        let known = self.store.known_administrator()?;
+        if !self.administrators_among(Vec::from_iter(known))?.is_empty() {
+            return Ok(false);
+        }
+
+        let found = self.administrators()?.pop();
+        self.store.remember_administrator(found.as_ref());
+        Ok(found.is_none())
     }
 
     /// Those who can administer in the console now, because they also have a device that works.
@@ -898,7 +910,10 @@ impl<'s> LoginContext<'s> {
             return Ok(Vec::new());
         };
 
-        let mut members = self.store.users_in_group(group, "", 0, u32::MAX)?;
+        self.administrators_among(self.store.users_in_group(group, "", 0, u32::MAX)?)
+    }
+
+    fn administrators_among(&self, mut members: Vec<User>) -> Result<Vec<User>> {
         members.retain(|user| self.may_administer(user));
 
         let mut devices = self

@@ -17,15 +17,7 @@ const MAX_SUGGESTIONS: usize = 3;
 impl LoginContext<'_> {
     /// Each group that somebody has, with the number of its members.
     pub fn groups(&self) -> Result<BTreeMap<String, u32>> {
-        let mut sizes = BTreeMap::new();
-        for (groups, users) in self.store.count_by_groups()? {
-            for group in groups {
-                *sizes
-                    .entry(normalise_group(&group).into_owned())
-                    .or_default() += users;
-            }
-        }
-        Ok(sizes)
+        self.store.group_sizes(self.now)
     }
 
     /// Up to `limit` of the members who match the search for `text`, after the first `skip`, sorted by name.
@@ -101,24 +93,21 @@ impl LoginContext<'_> {
         let mut named = self.settings.named_groups();
         Ok(
             !named.any(|named| normalise_group(named.group) == normalise_group(group))
-                && self.store.users_in_group(group, "", 0, 1)?.is_empty(),
+                && !self.groups()?.contains_key(&*normalise_group(group)),
         )
     }
 
     /// A warning for each of these groups that no user has, worded to be shown after its first member has joined. It
     /// names the groups that may have been meant.
     pub fn group_warnings(&self, groups: &[String]) -> Result<Vec<String>> {
-        let mut empty = Vec::new();
-        for group in groups {
-            if self.store.users_in_group(group, "", 0, 1)?.is_empty() {
-                empty.push(group);
-            }
-        }
+        let sizes = self.groups()?;
+        let is_empty = |group: &&String| !sizes.contains_key(&*normalise_group(group));
+        let empty = Vec::from_iter(groups.iter().filter(is_empty));
         if empty.is_empty() {
             return Ok(Vec::new());
         }
 
-        let mut known = Vec::from_iter(self.groups()?.into_keys());
+        let mut known = Vec::from_iter(sizes.into_keys());
         known.extend(
             self.settings
                 .named_groups()

@@ -158,6 +158,7 @@ impl LoginContext<'_> {
                 Ok(())
             },
         )?;
+        invitations.sort_unstable_by(|one, other| one.user.folded.cmp(&other.user.folded));
         Ok((changes, invitations))
     }
 

@@ -114,7 +114,7 @@ impl LoginContext<'_> {
         };
         person.check().map_err(Error::Mistake)?;
 
-        // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
+        // This may read every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
         self.authenticate_member(credentials)?;
         self.refuse_look_alikes(new, None)?;
 
@@ -274,31 +274,30 @@ impl LoginContext<'_> {
     }
 
     /// `own` is the user who shall have this name and address. What they have already is not in question.
-    pub(super) fn refuse_look_alikes(&self, new: &UserDetails, own: Option<&User>) -> Result<()> {
+    pub(crate) fn refuse_look_alikes(&self, new: &UserDetails, own: Option<&User>) -> Result<()> {
         let name = own.map(|own| &own.name);
         let email = own.and_then(|own| own.email.as_ref());
         let wanted = [
             ("name", &new.name, name),
             ("email address", &new.email, email),
         ];
-        let wanted = wanted
-            .into_iter()
-            .filter(|(_, text, old)| Some(*text) != *old);
-        let wanted = Vec::from_iter(wanted.map(|(kind, text, _)| (kind, look_alike_test(text))));
 
-        self.store.each_name(|name, email| {
-            if own.is_some_and(|own| own.name == name) {
-                return Ok(());
+        for (kind, text, old) in wanted {
+            if Some(text) == old || text.is_empty() {
+                continue;
             }
 
-            // An application may go by the name or by the address, so neither may resemble another user's name or
-            // address.
-            let taken = wanted
-                .iter()
-                .find(|(_, passes)| passes(name) || email.is_some_and(passes));
-            taken.map_or(Ok(()), |(kind, _)| {
-                Err(Error::Mistake(format!("{name} has this {kind} already")))
-            })
-        })
+            let passes = look_alike_test(text);
+            self.store.each_name_resembling(text, |name, email| {
+                // An application may go by the name or by the address, so neither may resemble another user's name or
+                // address.
+                let is_own = own.is_some_and(|own| own.name == name);
+                if !is_own && (passes(name) || email.is_some_and(&passes)) {
+                    return Err(Error::Mistake(format!("{name} has this {kind} already")));
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 }

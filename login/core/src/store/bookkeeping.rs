@@ -14,6 +14,9 @@ use crate::records::{ImportBatch, LoginEvent, OutboxEmail};
 use crate::user_changes::UserChanges;
 use crate::{Result, Seconds, random};
 
+/// The condition of the index `event_by_kind`, which leaves out the events of every sign-in.
+const INDEXED_BY_KIND: &str = "what NOT IN ('login', 'token')";
+
 /// An event to record.
 pub(crate) struct NewLoginEvent<'a> {
     pub(crate) kind: LoginEventKind,
@@ -172,6 +175,14 @@ impl LoginStore<'_> {
             }
         }
 
+        // A user has few events, so that index is the best. Only one other is offered, since SQLite has no statistics.
+        let kind = filter.what.as_deref();
+        if user.is_none() && kind.is_some_and(|kind| !["login", "token"].contains(&kind)) {
+            condition += &format!(" AND {INDEXED_BY_KIND}");
+        } else if user.is_none() && filter.client.as_ref().is_some_and(|id| !id.is_empty()) {
+            condition += " AND client != ''";
+        }
+
         self.last_events(&condition, &values)
     }
 
@@ -217,8 +228,10 @@ impl LoginStore<'_> {
 
     /// The `sub`, the last name and the time of removal of each removed user who still has events, oldest first.
     pub(crate) fn removed_users(&self) -> Result<Vec<(UserId, String, Seconds)>> {
-        let sql = "SELECT event.user, coalesce(detail, ''), at FROM event WHERE what = ?1 ORDER BY at, rowid";
-        self.query_rows(sql, &[&LoginEventKind::UserRemoved.name()], |row| {
+        let sql = format!(
+            "SELECT event.user, coalesce(detail, ''), at FROM event WHERE what = ?1 AND {INDEXED_BY_KIND} ORDER BY at, rowid"
+        );
+        self.query_rows(&sql, &[&LoginEventKind::UserRemoved.name()], |row| {
             Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?))
         })
     }

@@ -17,7 +17,7 @@ use super::state_dir::{
 };
 use super::upgrade::FINGERPRINTS_FILE;
 use super::{DatabaseHead, LoginStore};
-use crate::ids::DatabaseEra;
+use crate::ids::{DatabaseEra, UserId};
 use crate::settings::LoginSettings;
 use crate::{Error, Result, Seconds, random};
 
@@ -77,6 +77,8 @@ pub struct LoginDatabase {
     pub(super) refunds: Arc<RefundQueue>,
     /// The last time that a D-TA has confirmed, and when it did.
     pub(super) confirmed: Mutex<Option<(Seconds, Instant)>>,
+    /// Where the search for an administrator begins.
+    pub(super) known_administrator: Mutex<Option<UserId>>,
 }
 
 impl LoginDatabase {
@@ -227,6 +229,7 @@ impl LoginDatabase {
             has_foreign_schema: AtomicBool::default(),
             refunds: Arc::default(),
             confirmed: Mutex::default(),
+            known_administrator: Mutex::default(),
         }
     }
 

@@ -7,12 +7,12 @@
 //! | file | its job |
 //! |---|---|
 //! | this one | one decision's transactions and locks |
-//! | `users_and_devices`, `console_emails`, `user_flags`, `grants`, `app_sessions`, `bookkeeping`, `pending_requests`, `cluster_members`, `instance_values`, `sweep` | the queries |
+//! | `users_and_devices`, `console_emails`, `user_flags`, `group_sizes`, `grants`, `app_sessions`, `bookkeeping`, `pending_requests`, `cluster_members`, `instance_values`, `sweep` | the queries |
 //! | `mac_rows`, `columns`, `row_key` | rows and their MACs |
 //! | `device_facts` | the one query with which a step of a login reads its rows and its counts |
 //! | `database`, `state_dir`, `pin_attempt_refunds` | what a verifier keeps while it runs |
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
-//! | `postgres`, `postgres_catalogue`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
+//! | `postgres`, `postgres_catalogue`, `postgres_indexes`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `undelivered` | how many logouts and emails were given up |
 //! | `restrictions` | whether what was lost took a right away |
 //! | `rollback_alarm` | what follows when either database has gone back |
@@ -30,12 +30,14 @@ mod database;
 mod device_facts;
 mod event_log;
 mod grants;
+mod group_sizes;
 mod instance_values;
 mod mac_rows;
 mod pending_requests;
 mod pin_attempt_refunds;
 mod postgres;
 mod postgres_catalogue;
+mod postgres_indexes;
 mod restrictions;
 mod rollback_alarm;
 mod rollback_marks;
@@ -242,6 +244,18 @@ impl LoginStore<'_> {
             Some(TransactionAccess::Shared) => self.locked.borrow().contains(&user),
             access => access == Some(TransactionAccess::Exclusive),
         });
+    }
+
+    /// How much the database has worked so far: SQLite's steps on this thread, or the rows that PostgreSQL has read in the
+    /// open transaction.
+    #[cfg(test)]
+    pub(crate) fn work_so_far(&self) -> Result<i64> {
+        if !self.is_shared() {
+            return Ok(sql::harness::sqlite_steps());
+        }
+        let sql = "SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint FROM pg_class
+                   WHERE relnamespace = 'public'::regnamespace";
+        self.query_value(sql, &[])
     }
 
     fn run(&self, sql: &str, values: SqlParams<'_>) -> Result<()> {

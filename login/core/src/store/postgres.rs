@@ -10,7 +10,7 @@ use sql::{PostgresConnectOptions, PostgresDatabase};
 use super::columns::{column, to_columns};
 use super::database::{DatabaseStartupState, LoginDatabase, StateDirHistory};
 use super::postgres_catalogue::ConnectionLimit;
-use super::schema::VERSION;
+use super::schema::FROM_4_TO_5;
 use super::state_dir::LoginStateDir;
 use super::{DatabaseHead, LoginStore, no_meta};
 use crate::error::OTHER_ERA;
@@ -18,6 +18,8 @@ use crate::ids::DatabaseEra;
 use crate::settings::LoginSettings;
 use crate::{Error, Result, none_if_refused};
 
+/// The version of the tables. Version 5 of `login.db` only adds indexes, which a verifier does not need here.
+const VERSION: i64 = 4;
 /// The longest that a head serves further decisions.
 const HEAD_CACHE_LIFETIME: Duration = Duration::from_millis(100);
 
@@ -78,6 +80,7 @@ impl LoginDatabase {
 
         let store = database.store(settings)?;
         store.verify_all_rows()?;
+        store.recount_groups()?;
         if store.last_restriction()? == 0 {
             // The database is new, restored or upgraded, so no earlier copy is known to have its restrictions.
             store.atomically(|| {
@@ -110,6 +113,7 @@ impl LoginDatabase {
             store.insert_meta_row()?;
             store.upgrade_postgres()?;
             fill(&store)?;
+            store.sql.run_long_script(FROM_4_TO_5)?;
             store.leap_generation(state_dir.generation_floor())?;
             store.generation()
         })?;

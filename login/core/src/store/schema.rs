@@ -9,18 +9,20 @@ use super::columns::column;
 use crate::name_normalisation::shorten;
 use crate::{Error, Result};
 
-pub(super) const VERSION: i64 = 4;
+pub(super) const VERSION: i64 = 5;
 /// `DTAL`, in SQLite's header.
 const APPLICATION_ID: i64 = 0x4454_414c;
 pub(super) const VERSION_2: &str = include_str!("schema_2.sql");
 pub(super) const FROM_2_TO_3: &str = include_str!("schema_3.sql");
 pub(super) const FROM_3_TO_4: &str = include_str!("schema_4.sql");
+pub(super) const FROM_4_TO_5: &str = include_str!("schema_5.sql");
 /// The statements of each version, from 1 on.
 const SCHEMAS: [&[&str]; VERSION as usize] = [
     &[include_str!("schema_1.sql")],
     &[VERSION_2],
     &[VERSION_2, FROM_2_TO_3],
     &[VERSION_2, FROM_2_TO_3, FROM_3_TO_4],
+    &[VERSION_2, FROM_2_TO_3, FROM_3_TO_4, FROM_4_TO_5],
 ];
 /// The tables that Litestream and `ANALYZE` add. No query reads them.
 const TOLERATED_TABLES: [&str; 4] = [

@@ -86,6 +86,8 @@ impl LoginDatabase {
             } else {
                 store.verify_all_rows()?;
             }
+            store.recount_groups()?;
+
             let is_older = found == DatabaseStartupState::OlderCopy;
             let last_restriction = store.last_restriction()?;
             let halts = is_older && state_dir.anchored_restriction() > last_restriction;
@@ -136,12 +138,13 @@ impl LoginDatabase {
         state_dir.create_anchor(state_dir.generation_floor() + 1)
     }
 
-    /// Nothing is synced until the file gets its name, and no journal is left after a commit.
+    /// Nothing is synced until the file gets its name, and no journal is left after a commit. Filling or checking a copy
+    /// visits the pages of its indexes in random order, so it gets a cache of 32 MiB.
     pub(super) fn from_scratch_file(path: &Path) -> Result<Self> {
         let mut database = Self::from_file(path)?;
         database
             .sqlite()
-            .execute_standalone("PRAGMA synchronous = OFF")?;
+            .execute_standalone("PRAGMA synchronous = OFF; PRAGMA cache_size = -32768")?;
         Ok(database)
     }
 

@@ -91,6 +91,10 @@ impl LoginStore<'_> {
 
         if version <= 3 {
             self.sql.run_script(schema::FROM_3_TO_4)?;
+        }
+
+        if version <= 4 {
+            self.sql.run_script(schema::FROM_4_TO_5)?;
             self.write_version()?;
         }
 

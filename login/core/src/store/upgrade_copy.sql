@@ -1,12 +1,17 @@
 -- Copies version 1's rows into those of version 2. The MACs follow in the same transaction.
 INSERT INTO user SELECT *, '' FROM old_user;
+
+-- Sorting the events once is much faster than adding each to a random page of the index.
+DROP INDEX event_by_user;
 INSERT INTO event SELECT * FROM old_event ORDER BY rowid;
+CREATE INDEX event_by_user ON event (user, at);
+CREATE INDEX old_event_invited ON old_event (user, at) WHERE what = 'invited';
 
 -- Version 1 did not keep when a device was invited. The events may say; otherwise assume the longest life of such a code.
 INSERT INTO device
 SELECT identity, user, rowid, label, master, added_by,
     coalesce(
-        (SELECT max(at) FROM event WHERE event.user = old_device.user AND what = 'invited' AND client = added_by AND at <= enrolled_at),
+        (SELECT max(at) FROM old_event WHERE old_event.user = old_device.user AND what = 'invited' AND client = added_by AND at <= enrolled_at),
         enrolled_at - CASE WHEN added_by = 'mail' THEN 3600 WHEN added_by = 'operator' OR added_by LIKE 'app:%' THEN 2592000 ELSE 300 END
     ),
     enrolled_at, last_login, wrong_in_a_row, state, owed, 0, '[]', 0, ''

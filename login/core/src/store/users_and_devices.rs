@@ -1,12 +1,13 @@
 //! The queries about users, their devices, and the devices' notices and permits.
 
 use base::Hex;
+use base::sync::lock;
 use unicode_normalization::UnicodeNormalization;
 
 use super::columns::{ToColumn, column, to_columns};
 use super::{KEYS_PER_STATEMENT, LoginStore, SqlParams, in_clause};
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::name_normalisation::normalise_email;
+use crate::name_normalisation::{normalise_email, plain_form};
 use crate::records::{
     DeviceRecord, DeviceState, SkippedReminders, User, UserFilter, UserStatusFilter,
 };
@@ -23,6 +24,10 @@ const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND lis
 const NEWCOMERS: &str = "disabled_at IS NULL
     AND (SELECT count(*) FROM device WHERE device.user = id AND last_login IS NOT NULL) = 0
     AND (SELECT count(*) FROM invitation WHERE invitation.user = id AND expires > ?1) = 0";
+/// The condition of the index `user_unusual`: the name or the address has two blanks in a row, or a character other
+/// than these.
+const UNUSUAL: &str = "ltrim(replace(name, '  ', '!') || coalesce(email, ''), \
+    'abcdefghijklmnopqrstuvwxyz0123456789.@-_ ABCDEFGHIJKLMNOPQRSTUVWXYZ') != ''";
 
 impl LoginStore<'_> {
     /// The next few users by name. The first page comes after the empty name.
@@ -38,6 +43,16 @@ impl LoginStore<'_> {
     /// The user that a row refers to, who may have been removed since it was read.
     pub(crate) fn user(&self, id: UserId) -> Result<User> {
         Ok(self.find_user(id)?.ok_or(LoginRefusal::Removed)?)
+    }
+
+    /// The user who was an administrator when this process last looked, as that user is now.
+    pub(crate) fn known_administrator(&self) -> Result<Option<User>> {
+        let known = *lock(&self.database.known_administrator);
+        known.map_or(Ok(None), |id| self.find_user(id))
+    }
+
+    pub(crate) fn remember_administrator(&self, user: Option<&User>) {
+        *lock(&self.database.known_administrator) = user.map(|user| user.id);
     }
 
     pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {
@@ -69,9 +84,11 @@ impl LoginStore<'_> {
         let mut found = self.users_with_email(address)?;
 
         if !address.is_ascii() || wanted.contains("xn--") {
-            let sql = "SELECT id, email FROM user WHERE length(email) != octet_length(email)";
+            let sql = format!(
+                "SELECT id, email FROM user WHERE {UNUSUAL} AND length(email) != octet_length(email)"
+            );
             let mut ids = Vec::<UserId>::new();
-            self.sql.for_each_row(sql, &[], |row| {
+            self.sql.for_each_row(&sql, &[], |row| {
                 if ids.len() < 10 && normalise_email(&column::<String>(&row, 1)?) == wanted {
                     ids.push(column(&row, 0)?);
                 }
@@ -85,16 +102,27 @@ impl LoginStore<'_> {
         Ok(found)
     }
 
-    /// Every user's name and address. Their MACs are not checked, so they can only be a reason to refuse.
-    pub(crate) fn each_name(
+    /// The name and address of each user who may have one that looks like `text`. Their MACs are not checked, so they
+    /// can only be a reason to refuse.
+    pub(crate) fn each_name_resembling(
         &self,
+        text: &str,
         mut take: impl FnMut(&str, Option<&str>) -> Result<()>,
     ) -> Result<()> {
-        self.sql
-            .for_each_row("SELECT name, email FROM user", &[], |row| {
-                let email: Option<String> = column(&row, 1)?;
-                take(&column::<String>(&row, 0)?, email.as_deref())
-            })
+        let mut sql = "SELECT name, email FROM user".to_owned();
+        let mut values = Vec::new();
+        // Two texts in ASCII look alike only if their plain forms are the same.
+        if text.is_ascii() {
+            sql = format!(
+                "{sql} WHERE folded = ?1 UNION ALL {sql} WHERE lower(email) = ?1 UNION ALL {sql} WHERE {UNUSUAL}"
+            );
+            values.push(plain_form(text).to_column());
+        }
+
+        self.sql.for_each_row(&sql, &values, |row| {
+            let email: Option<String> = column(&row, 1)?;
+            take(&column::<String>(&row, 0)?, email.as_deref())
+        })
     }
 
     /// Up to `limit` users who pass the filter and match the [`UserSearch`] for this text, sorted by name.
@@ -104,15 +132,17 @@ impl LoginStore<'_> {
         wanted: UserFilter,
         limit: u32,
     ) -> Result<Vec<User>> {
-        let devices = "SELECT count(*) FROM device WHERE device.user = id AND listed_by = '[]' AND last_login IS NOT NULL";
+        let enrolled = "listed_by = '[]' AND last_login IS NOT NULL";
         let only = match wanted.only {
             None => "true".to_owned(),
-            Some(UserStatusFilter::NoDevice) => {
-                format!("disabled_at IS NULL AND ({devices} AND state = 'active') = 0")
-            }
-            Some(UserStatusFilter::Locked) => {
-                format!("disabled_at IS NULL AND ({devices} AND state = 'locked') > 0")
-            }
+            Some(UserStatusFilter::NoDevice) => format!(
+                "disabled_at IS NULL
+                 AND (SELECT count(*) FROM device WHERE device.user = id AND {enrolled} AND state = 'active') = 0"
+            ),
+            // Few devices are locked, so the query starts from them.
+            Some(UserStatusFilter::Locked) => format!(
+                "disabled_at IS NULL AND id IN (SELECT user FROM device WHERE state = 'locked' AND {enrolled})"
+            ),
             Some(UserStatusFilter::Disabled) => "disabled_at IS NOT NULL".to_owned(),
         };
 
@@ -182,17 +212,12 @@ impl LoginStore<'_> {
         Ok(found)
     }
 
-    /// Each list of groups, with the number of users who have it. No MAC is checked, so nothing is decided by it.
-    pub(crate) fn count_by_groups(&self) -> Result<Vec<(Vec<String>, u32)>> {
-        let sql = "SELECT groups, count(*) FROM user GROUP BY groups";
-        self.query_rows(sql, &[], |row| Ok((column(row, 0)?, column(row, 1)?)))
-    }
-
-    /// By name: the newcomers whom an import invites.
+    /// The newcomers whom an import invites. They come by their ids, so that the invitations and events of one batch
+    /// share the pages of the indexes.
     pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
         let sql = format!(
             "SELECT id FROM user WHERE {NEWCOMERS}
-             AND (SELECT count(*) FROM site WHERE site.name = 'invited:' || id) = 0 ORDER BY folded"
+             AND (SELECT count(*) FROM site WHERE site.name = 'invited:' || id) = 0 ORDER BY id"
         );
         self.query_column(&sql, &[&now])
     }
@@ -251,6 +276,9 @@ impl LoginStore<'_> {
         users
             .iter()
             .for_each(|user| self.debug_assert_locked(user.id));
+
+        let ids = Vec::from_iter(users.iter().map(|user| user.id));
+        self.update_group_sizes(&ids, users)?;
         self.put_all(users)
     }
 
@@ -262,6 +290,7 @@ impl LoginStore<'_> {
         }
         self.forget_given_address(user)?;
         self.forget_kept_devices(user)?;
+        self.update_group_sizes(&[user], &[])?;
         self.run("DELETE FROM user WHERE id = ?1", &[&user])
     }
 

@@ -21,6 +21,7 @@ mod fixture;
 mod flow_helpers;
 mod forged_values;
 mod gate;
+mod growth;
 mod help_desk;
 mod importing;
 mod invalidation;

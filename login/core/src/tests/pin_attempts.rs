@@ -257,13 +257,13 @@ fn a_database_that_is_in_use_here_or_of_a_later_version_is_not_opened() {
     if fixture.postgres.is_some() {
         // A later release may add to it.
         fixture
-            .execute_sql("UPDATE meta SET version = 5; ALTER TABLE device ADD COLUMN colour TEXT");
+            .execute_sql("UPDATE meta SET version = 6; ALTER TABLE device ADD COLUMN colour TEXT");
         fixture.restart().unwrap();
         fixture.enrol(&fixture.invite("alice"));
-        fixture.execute_sql("UPDATE meta SET needs = 5");
+        fixture.execute_sql("UPDATE meta SET needs = 6");
         assert_refusal(fixture.try_login(), LoginRefusal::Unavailable);
     } else {
-        fixture.execute_sql("PRAGMA user_version = 5");
+        fixture.execute_sql("PRAGMA user_version = 6");
     }
-    assert_error_contains(fixture.restart(), "version 5");
+    assert_error_contains(fixture.restart(), "version 6");
 }

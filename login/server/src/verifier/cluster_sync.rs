@@ -309,6 +309,7 @@ impl VerifierServer {
             keeps_notes: true,
             checks_packed: true,
             numbers_restrictions: true,
+            keeps_group_sizes: true,
             settings,
             tables,
         };

@@ -28,6 +28,23 @@ pub(super) fn start(verifier: &Arc<VerifierServer>) {
     tokio::spawn(enforcement::enforce_app_groups(Arc::clone(verifier)));
     tokio::spawn(enforcement::retry(Arc::clone(verifier)));
     tokio::spawn(apply_pending_refunds(Arc::clone(verifier)));
+
+    if verifier.database.is_shared() {
+        // The runtime would wait for a task of its own at shutdown, however long an index takes.
+        let verifier = Arc::clone(verifier);
+        std::thread::spawn(move || build_missing_indexes(&verifier));
+    }
+}
+
+fn build_missing_indexes(verifier: &VerifierServer) {
+    loop {
+        match verifier.database.build_missing_indexes() {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "cannot build an index; trying again in a minute"),
+        }
+        std::thread::sleep(JOB_INTERVAL);
+    }
 }
 
 /// The pause between two rounds of a job that calls the D-TAs.

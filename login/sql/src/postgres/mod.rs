@@ -46,6 +46,7 @@ use crate::{
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a snapshot or an exclusive transaction waits for each answer. Both may scan large tables.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
+const LONG_SCRIPT_TIMEOUT: Duration = Duration::from_secs(3_600);
 const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
 const MAX_QUEUED: usize = 256;
@@ -278,6 +279,10 @@ impl PostgresSession<'_> {
 
     pub(crate) fn run_script(&self, sql: &str) -> Result<()> {
         self.round_trip(self.time_limit(), self.client().batch_execute(sql))
+    }
+
+    pub(crate) fn run_long_script(&self, sql: &str) -> Result<()> {
+        self.round_trip(LONG_SCRIPT_TIMEOUT, self.client().batch_execute(sql))
     }
 
     /// Caches nothing behind a pooler, where the next query may reach another server.

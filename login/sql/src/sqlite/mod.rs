@@ -61,7 +61,7 @@ impl SqliteDatabase {
     /// Turns on the write-ahead log, with which readers and the writer do not wait for each other.
     pub fn enable_wal(&mut self, observer: Arc<dyn CommitObserver>) -> Result<()> {
         self.execute_standalone(
-            "PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192",
+            "PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; PRAGMA cache_size = -8192",
         )?;
         self.checkpointer = Some(WalCheckpointer::start(&self.path, &self.writer, observer)?);
         self.truncate_wal()
@@ -151,7 +151,11 @@ impl SqliteSession<'_> {
 
     pub(crate) fn count_changes(&self, sql: &str, values: &[SqlValue]) -> Result<u64> {
         self.on_connection(|db| {
-            Ok(db.prepare_cached(sql)?.execute(params_from_iter(values))? as u64)
+            let mut statement = db.prepare_cached(sql)?;
+            let changed = statement.execute(params_from_iter(values))?;
+            #[cfg(any(test, feature = "harness"))]
+            crate::harness::count_sqlite_steps(&statement);
+            Ok(changed as u64)
         })
     }
 
@@ -179,6 +183,10 @@ impl SqliteSession<'_> {
                         .collect(),
                 )?;
             }
+
+            drop(rows);
+            #[cfg(any(test, feature = "harness"))]
+            crate::harness::count_sqlite_steps(&statement);
             Ok(())
         })
     }
@@ -242,7 +250,10 @@ fn connect(path: &Path) -> Result<Connection> {
 
     db.busy_timeout(LOCK_TIMEOUT)?;
     db.set_prepared_statement_cache_capacity(128);
-    db.execute_batch("PRAGMA cell_size_check = ON; PRAGMA synchronous = FULL")?;
+    // A large sort would otherwise need a temporary directory, and a container's file system is read-only.
+    db.execute_batch(
+        "PRAGMA cell_size_check = ON; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY",
+    )?;
     Ok(db)
 }
 
