@@ -12,7 +12,9 @@ export const { DTA, ISSUER, PORT, CHROMIUM, JS_FLAGS } = process.env;
 const output = (program, ...words) => execFileSync(program, words, { encoding: 'utf8', stdio: 'pipe' }).trim();
 export const dta = (...words) => output(DTA, ...words);
 const args = ['--disable-gpu', ...(JS_FLAGS ? [`--js-flags=${JS_FLAGS}`] : [])];
-export const browser = await chromium.launch({ executablePath: output('which', CHROMIUM), args });
+export const launch = (...more) =>
+  chromium.launch({ executablePath: output('which', CHROMIUM), args: [...args, ...more] });
+export const browser = await launch();
 
 /** Starts a server that ends with this process. */
 export async function serve(port, ...words) {

@@ -1,10 +1,20 @@
 // What the page costs on a slow link: the bytes, the requests and their order, at a first visit and at a later sign-in.
 import assert from 'node:assert/strict';
-import { ISSUER, PHONE, browser, click, device, dta, enrol, sees } from './stage.js';
+import { X509Certificate, createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { ISSUER, PHONE, browser, click, dta, enrol, launch, sees } from './stage.js';
 
 const APP = 'https://wiki.example/';
 dta('app', 'add', 'wiki', '--redirect', APP);
-const page = await device(PHONE);
+
+// The usual browser ignores the certificate's error, and Chromium then caches nothing. This one trusts the portal's key.
+await browser.close();
+const certificate = new X509Certificate(readFileSync(`${dirname(process.env.NODE_EXTRA_CA_CERTS)}/tls.pem`));
+const keyHash = createHash('sha256').update(certificate.publicKey.export({ type: 'spki', format: 'der' }));
+const trusting = await launch(`--ignore-certificate-errors-spki-list=${keyHash.digest('base64')}`);
+const page = await trusting.newPage({ locale: 'en-GB', ...PHONE });
+page.setDefaultTimeout(120_000);
 
 /** @type {Map<string, { name: string, isDone: boolean, bytes: number, headers?: Record<string, string> }>} */
 const requests = new Map();
@@ -58,7 +68,10 @@ assert.deepEqual(headersOf(/^(|context|permit)$/), Array(3).fill('no-store undef
 
 // A client that does not ask for Brotli gets the plain file.
 for (const wish of ['identity', 'gzip', 'gzip, br;q=0']) {
-  const reply = await page.request.get(`${ISSUER}/page.js`, { headers: { 'accept-encoding': wish } });
+  const reply = await page.request.get(`${ISSUER}/page.js`, {
+    ignoreHTTPSErrors: true,
+    headers: { 'accept-encoding': wish },
+  });
   assert.deepEqual([reply.headers()['content-encoding'], reply.headers().vary], [undefined, 'accept-encoding'], wish);
 }
 
@@ -66,4 +79,4 @@ for (const wish of ['identity', 'gzip', 'gzip, br;q=0']) {
 const others = Promise.all(['en.json', 'page.wasm', 'permit'].map((name) => page.waitForRequest(`**/${name}`)));
 await page.route('**/api/context', (route) => others.then(() => route.continue()));
 await load(signIn, 'ann, your PIN');
-await browser.close();
+await trusting.close();
