@@ -79,6 +79,14 @@ const commands = {
 
   press: async (name) => (await outcomeOf(() => browser.press(`//button[. = "${name}"]`))).Ok,
 
+  /** Presses a button that the page answers with a problem. */
+  pressInVain: async (name) => (await outcomeOf(() => browser.press(`//button[. = "${name}"]`))).Err.text,
+
+  remove: (label) => browser.press(`//div[label = "${label}"]/button`),
+
+  /** The drivers answer a real question before a reload by themselves. */
+  asksBeforeLeaving: () => browser.run(() => !dispatchEvent(new Event('beforeunload', { cancelable: true }))),
+
   /** The browser must save the file under the very name that the page shows. */
   async save(what, folder) {
     const nameOf = (text) => Array.from(document.links).find((link) => link.textContent === text).download;

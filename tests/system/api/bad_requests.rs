@@ -262,7 +262,7 @@ fn a_suspended_customer_is_refused_until_it_is_resumed() {
     assert_eq!(world.send(&world.draft()).status, 200);
 
     let out = world.customer.arg("share.json");
-    let fetch = format!("server-share --out {out:?} --json --json-errors");
+    let fetch = format!("server-share --out {out:?} --json");
     let object: Value = serde_json::from_str(&world.customer.request(&fetch).ok()).unwrap();
     assert_eq!(object, json!({ "written": out }));
 }

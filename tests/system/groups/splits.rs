@@ -297,7 +297,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "but is not finished",
     );
     assert_contains(
-        flat(customer.try_split(&flags).failed(2)),
+        flat(customer.try_split(&flags).failed(6)),
         "D-TA west is a member already",
     );
     // A split that is given up leaves the last one to be finished. No backup counts that lacks the part, was not

@@ -60,15 +60,23 @@ fn a_holder_unlocks_by_keyboard_alone_and_reads_the_deadline_in_her_own_time_zon
         .unwrap_err();
     assert_eq!(refusal.label.as_deref(), Some(YOUR_PASSPHRASE));
 
-    // The earlier screen still has her files.
+    // The earlier screen still has her files, and she can take one away.
     browser.back();
-    browser.submit(&[]).unwrap();
+    browser.ask::<()>(json!(["remove", "Your share"]));
+    assert_contains(browser.submit(&[]).unwrap_err().text, "Choose your share");
+    browser.submit(&entries[2..]).unwrap();
     browser
         .submit(&[(YOUR_PASSPHRASE, typed(PASSPHRASE))])
         .unwrap();
     assert_contains(browser.submit(&[]).unwrap().text, &until);
 
+    // Neither a reload nor "Finish" discards the answer without a question.
+    assert!(browser.ask::<bool>(json!(["asksBeforeLeaving"])));
+    let asked: String = browser.ask(json!(["pressInVain", "Finish"]));
+    assert_contains(asked, "You have not saved or copied your answer.");
+
     let copied: String = browser.ask(json!(["copy", "your answer"]));
+    assert!(!browser.ask::<bool>(json!(["asksBeforeLeaving"])));
     assert_eq!(
         copied,
         fs::read_to_string(browser.save("your answer", &dta.path(""))).unwrap()
@@ -92,6 +100,7 @@ fn the_screens_that_the_story_does_not_reach_work_too() {
 
     check_share(browser, &rare.key, rare.share.as_ref().unwrap());
     let shown = browser.submit(&[("The share's PIN", typed(PIN))]).unwrap();
+    assert_contains(&shown.text, "this file was saved on ");
     assert_contains(
         shown.text,
         "This is share 1 of 2. It belongs to rare-holder-1",

@@ -142,6 +142,80 @@ fn each_wrong_file_in_each_field_is_marked_and_the_right_one_named() {
 }
 
 #[test]
+fn an_email_in_the_wrong_form_is_no_reason_not_to_answer() {
+    let (dta, task) = asking("forms");
+    let earlier = fs::read_to_string(&task.request).unwrap();
+    dta.operator("session close").ok();
+    let newest = fs::read_to_string(ask_to_unlock(&dta)).unwrap();
+    let page = &mut NativePageDriver::default();
+
+    let thread = format!("{newest}\nFrom: the operator\n\n{earlier}");
+    let html = format!("<html><p>{}</p>", newest.replace('\n', "<br>\n"));
+    let cases: [(&[u8], _, _); 6] = [
+        (
+            thread.as_bytes(),
+            "This email has two requests",
+            "try: save only the newest",
+        ),
+        (
+            html.as_bytes(),
+            "This is a web page",
+            "try: paste the block",
+        ),
+        (
+            b"\xd0\xcf\x11\xe0",
+            "This is an office document",
+            "try: paste the block",
+        ),
+        (br"{\rtf1", "This is rich text", "try: paste the block"),
+        (
+            b"%PDF-1.7",
+            "This is a PDF document",
+            "try: paste the block",
+        ),
+        (
+            &newest.as_bytes()[..600],
+            "it was cut off",
+            "try: ask for the whole block",
+        ),
+    ];
+    for (contents, on_the_page, at_the_terminal) in cases {
+        let mut entries = task.files();
+        entries[0].1 = picked(file(&dta, "saved", contents));
+        page.begin(task_for("unlock"));
+        let refusal = page.submit(&entries).unwrap_err().text;
+        assert_contains(&refusal, on_the_page);
+        assert!(
+            !refusal.to_lowercase().contains("do not answer"),
+            "{refusal}"
+        );
+
+        // The file that cannot be read may stay chosen.
+        entries.push(("The request's text", typed(&newest)));
+        page.submit(&entries).unwrap();
+
+        let output = dta.sh("dta answer saved --purpose unlock --share $SHARE1 $KEY1");
+        assert_contains(output.failed(4), at_the_terminal);
+    }
+
+    let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
+    let email = file(
+        &dta,
+        "plan.eml",
+        format!("From: kim@example.com\nSubject: the plan\n\n{plan}"),
+    );
+    assert_marks(
+        read_plan(page, &email, &task.key, PASSPHRASE),
+        "The plan that you reviewed",
+        "This is a saved email, and not a plan. Save the plan that is attached",
+    );
+    assert_contains(
+        dta.sh("dta ceremony approve plan.eml $KEY1").failed(4),
+        "plan.eml is a saved email",
+    );
+}
+
+#[test]
 fn a_holder_without_a_share_gets_her_public_file_and_signing_key_again() {
     let page = &mut NativePageDriver::default();
     let folder = tempfile::tempdir().unwrap();
@@ -189,10 +263,30 @@ fn a_key_or_share_of_somebody_else_and_a_request_for_something_else_are_told_apa
         task.key = other.holder_key(1);
         task.share = Some(other.share(1));
     };
-    assert_contains(
-        refusal(&of_another_d_ta),
-        "choose your key and your newest share of this D-TA",
-    );
+    assert_contains(refusal(&of_another_d_ta), "for the D-TA west (authority ");
+    let both_names = refusal(&of_another_d_ta);
+    assert_contains(&both_names, "comes from the D-TA east (authority ");
+    assert!(both_names.ends_with("If you have none, tell the operator."));
+    let with_dta = dta.sh(&format!(
+        "dta answer request.txt --purpose unlock --share {:?} --holder-key {:?} --passphrase-file passphrase",
+        other.share(1),
+        other.holder_key(1)
+    ));
+    assert_contains(with_dta.failed(4), "for the D-TA west");
+
+    // Under the name of the D-TA that asks, the request may be a fake.
+    let name = other
+        .share(1)
+        .file_name()
+        .unwrap()
+        .to_string_lossy()
+        .replacen("west", "east", 1);
+    let renamed = file(&dta, &name, fs::read(other.share(1)).unwrap());
+    let of_a_namesake = |task: &mut AnswerTask| {
+        task.key = other.holder_key(1);
+        task.share = Some(renamed.clone());
+    };
+    assert_contains(refusal(&of_a_namesake), "do not answer");
 
     page.open();
     assert_marks(
@@ -262,7 +356,7 @@ fn the_public_file_appears_only_after_the_saved_key_has_opened() {
     assert_marks(
         make("../Anna", PASSPHRASE, PASSPHRASE),
         "Your name",
-        "Type your name",
+        "the character \"/\"",
     );
     assert_marks(
         make("Anna", "short", "short"),
@@ -283,7 +377,7 @@ fn the_public_file_appears_only_after_the_saved_key_has_opened() {
     assert_marks(
         check(&earlier, PASSPHRASE),
         SAVED,
-        "is not the file that this page has just created",
+        "another with the same name. Choose the file that you saved last, and keep that one. Your browser may have named it \"Anna (1).holder\".",
     );
     assert_marks(
         check(&key, "what was it again"),
@@ -419,7 +513,10 @@ fn the_page_and_dta_keep_one_checkpoint_file() {
         task.read(page).unwrap_err().text,
         "the log was truncated or rolled back. Choose the newest request",
     );
-    assert_contains(dta.sh(with_dta).stdout, "rolled back");
+    assert_contains(
+        dta.sh(with_dta).stdout,
+        "rolled back\ntry: use the newest request",
+    );
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use std::fs;
 
 use super::mistakes::{PIN, assert_marks, copy_share_with_pin};
-use super::{ask_to_unlock, assert_unlocks, check_share, file, request, with_file};
+use super::{ask_to_unlock, assert_unlocks, check_share, file, make_key, request, with_file};
 use crate::common::fingerprints::entry_for;
 use crate::common::page_driver::{
-    AnswerTask, FieldEntry, NativePageDriver, PageDriver, picked, save_copies, task_for, typed,
+    AnswerTask, FieldEntry, NativePageDriver, PageDriver, agree, picked, save_copies, task_for,
+    typed,
 };
 use crate::common::shell_commands::assert_contains;
-use crate::common::{Dta, write_private};
+use crate::common::{Dta, PASSPHRASE, write_private};
 use crate::reshares::reshare_driver::ReshareDriver;
 
 const SUBMIT: [&str; 3] = ["ceremony", "reshare", "--submit"];
@@ -112,9 +113,14 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
             .text,
         "that has \"unlock\" in its name",
     );
-    assert_contains(
-        unlock(old.key.clone(), dta.share(1)).unwrap_err().text,
-        "your newest share",
+    let refusal = unlock(old.key.clone(), dta.share(1)).unwrap_err().text;
+    let in_use = dta.status()["set"]["id"].as_str().unwrap().to_owned();
+    assert_contains(&refusal, "This is an old share, which was replaced on 2");
+    assert!(
+        refusal.ends_with(&format!(
+            "has {in_use:.8} in its file name. Go back, and choose your newest share of this D-TA."
+        )),
+        "{refusal}"
     );
     unlock(old.key, taken.new_shares[0].clone()).unwrap();
     assert_unlocks(
@@ -220,6 +226,72 @@ fn after_an_aborted_reshare_the_holder_still_has_the_old_share_and_is_sent_back_
         "If this share comes from an aborted or unfinished reshare",
     );
     assert_unlocks(&dta, &unlock(dta.share(1)).unwrap().answer);
+}
+
+#[test]
+fn a_newcomer_who_starts_again_learns_which_file_to_choose() {
+    let dta = unlocked("again");
+    let reshare = ReshareDriver::new(&dta, 1, 2);
+    reshare.write_plan();
+    let page = &mut NativePageDriver::default();
+    let mut task = AnswerTask {
+        key: reshare.key(2),
+        share: None,
+        ..open(&dta)
+    };
+    let shown = task.read(page).unwrap().text;
+    assert_contains(&shown, "Now it needs 1 of 1 holders:");
+    assert_contains(&shown, "Afterwards the unlock set has these holders:");
+    let with_dta = |flags: &str| {
+        let answer = "dta answer request.txt --purpose reshare --plan reshare.toml --passphrase-file passphrase";
+        dta.sh(&format!("{answer} {flags}")).failed(4)
+    };
+
+    // She has generated a second key under her name.
+    let (second, _) = make_key(page, &reshare.name(2), PASSPHRASE, &dta.path("twice"));
+    let with_second = AnswerTask {
+        key: second.clone(),
+        ..task.clone()
+    };
+    let refusal = with_second.read(page).unwrap_err().text;
+    assert_contains(
+        &refusal,
+        "If you generated a key twice, choose the other key file, and keep that one.",
+    );
+    assert!(!refusal.contains("not answer"), "{refusal}");
+    assert_contains(
+        with_dta(&format!("--holder-key {second:?}")),
+        "if you generated a key twice",
+    );
+
+    // She has saved her new share, closes the tab, and brings that share.
+    let saved = task.answer(page).unwrap().new_shares.remove(0);
+    assert_contains(
+        with_dta(&format!("--holder-key {:?} --share {saved:?}", task.key)),
+        "not in use yet\ntry: keep it, and leave it out",
+    );
+    task.share = Some(saved);
+    page.begin(task_for("reshare"));
+    page.submit(&task.files()).unwrap();
+    let shown = page
+        .submit(&[("Your passphrase", typed(PASSPHRASE))])
+        .unwrap();
+    assert_eq!(shown.title, "Step 3 of 5: This share is not in use yet");
+    assert_contains(page.submit(&[]).unwrap().text, "You receive new share 2");
+    let answered = agree(page, &dta.path("twice")).unwrap();
+    with_file(&dta, &SUBMIT, &answered.answer);
+
+    // After a restart, that share is void. Its check shows the mark that the operator's tool names.
+    dta.sh("dta ceremony reshare --abort").ok();
+    open(&dta);
+    assert_contains(
+        task.read(page).unwrap_err().text,
+        "remove this one if you are new",
+    );
+    let void = task.share.unwrap();
+    let shown = check_share(page, &task.key, &void).text;
+    let (_, mark) = shown.split_once("Its mark is ").unwrap();
+    assert_contains(void.to_string_lossy(), &mark[..8]);
 }
 
 #[test]

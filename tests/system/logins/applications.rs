@@ -308,3 +308,54 @@ fn the_logout_address_of_grafanas_guide_leads_back_to_it() {
     assert_eq!(next["redirect"], "https://grafana.example/login");
     assert!(!browser.is_signed_in());
 }
+
+#[test]
+fn a_script_learns_what_has_changed_what_exists_and_why_a_command_has_failed() {
+    let instance = LoginInstance::start();
+    instance.add_app("shop --redirect https://shop.example/back");
+    instance.run("user add alice").ok();
+
+    for set in [
+        "app set shop --name Shop",
+        "user set alice --add-group staff",
+    ] {
+        assert_eq!(instance.json(set)["changed"], true, "{set}");
+        let events = instance.json("user events");
+        assert_eq!(instance.json(set)["changed"], false, "{set}");
+        assert_eq!(instance.json("user events"), events, "{set}");
+    }
+
+    for (line, exit, message) in [
+        ("user add alice", 6, "alice already exists"),
+        (
+            "app add shop --redirect https://a.example/",
+            6,
+            "already in use",
+        ),
+        ("user show nobody", 4, "nobody"),
+        ("user add", 2, "required arguments"),
+        ("uesr", 2, "uesr"),
+        // A server has no result in JSON, but an error.
+        ("portal --config missing.toml", 1, "missing.toml"),
+    ] {
+        let output = instance.run(&format!("{line} --json-errors"));
+        let object: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        let error = &object["error"];
+        assert_eq!(
+            (output.code, &error["exit"]),
+            (exit, &json!(exit)),
+            "{output:?}"
+        );
+        assert!(
+            error["message"].as_str().unwrap().contains(message),
+            "{error}"
+        );
+    }
+
+    // A list is no object, and stays as it is.
+    let listed = instance.run("user list --json-errors").ok();
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&listed).unwrap(),
+        instance.json("user list")
+    );
+}

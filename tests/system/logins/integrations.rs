@@ -300,7 +300,7 @@ fn a_renamed_user_keeps_sub_and_devices_and_a_removed_one_leaves_nothing_to_inhe
     assert!(
         instance
             .run("user rename alice Alicia")
-            .failed(4)
+            .failed(6)
             .contains("already exists")
     );
     instance.run("user remove alicia").ok();

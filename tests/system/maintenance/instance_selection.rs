@@ -16,19 +16,32 @@ fn each_verb_finds_its_instance_by_name_and_never_guesses_among_several() {
     ))
     .ok();
     assert_eq!(dta("login request").ok(), east.sh("cat request").ok());
-    dta("customer accept request --yes --out answer").ok();
+    let requested = json(dta("login request --json --out again"));
+    assert_eq!(requested["request"], east.sh("cat again").ok());
+    let accepted = json(dta("customer accept request --yes --out answer --json"));
+    assert_eq!(accepted["answer"], east.sh("cat answer").ok());
     let begin = format!(
         "login start answer --single-dta --self-signed --yes --admin kim --keep-invitation --json \
          --console http://localhost:{}",
         super::free_port()
     );
-    dta(&begin).failed(WAITING);
+    let stopped = dta(&begin);
+    let report: serde_json::Value = serde_json::from_str(&stopped.stdout).unwrap();
+    assert_eq!(report["waiting_for"], "operators");
+    stopped.failed(WAITING);
     let _login = start(&east.root, "shop", ["verifier", "portal", "console"]);
     super::wait_for("the login", || dta("status shop").code == 0);
 
     // A script that runs twice keeps its invitation.
     let first = json(dta(&begin));
-    assert!(json(dta(&begin))["invitation"].is_null());
+    assert_eq!(first["changed"], true);
+    let files = "find etc/dta/shop var/backups/dta-login -type f | sort | xargs sha256sum";
+    let before = east.sh(files).ok();
+    let second = json(dta(&begin));
+    assert!(second["invitation"].is_null());
+    assert_eq!(second["changed"], false);
+    assert_eq!(east.sh(files).ok(), before);
+
     east.sh(&format!(
         "echo {} >invitation
          dta device enroll --invitation invitation --device kim --pin-file ../pin --ca-file etc/dta/shop/ca.pem",

@@ -57,7 +57,7 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
          for epoch in 2 3; do
            $reshare --holder-key alice.holder --passphrase-file ../pass --share $(ls east-*/*-$((epoch - 1))-1-1.share)
          done
-         $reshare || test $? = 4; $reshare --cancel; $reshare || test $? = 4
+         $reshare || test $? = 6; $reshare --cancel; $reshare || test $? = 6
          ls east-reshare-3/manifest-3.json east-reshare-4.cancelled-1 east-reshare-4-request.txt")
         .ok();
 

@@ -22,7 +22,7 @@ fn a_reshare_moves_no_file_through_an_operators_link() {
     let east = deployment.dta("east");
     let reshare = "dta reshare east --root .. --yes";
     east.sh(&format!(
-        "mkdir desk; cd desk; {reshare} --no-approvers || [ $? = 4 ]
+        "mkdir desk; cd desk; {reshare} --no-approvers || [ $? = 6 ]
          dta answer east-reshare-2-request.txt --purpose reshare --plan east-reshare-2.toml --dir ../stick --out planted \
            --share ../../east-shares/*.share --holder-key ../../east.holder --passphrase-file ../../pass"
     ))

@@ -8,7 +8,7 @@ use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, PASSPHRASE};
 
 /// The exit code of a run that waits for people.
-const WAITING: i32 = 4;
+const WAITING: i32 = 6;
 const REPLACE: &str = "reshare --remove east-holder-2 --add ../dave.holder.pub";
 
 const SHORTHANDS: &str = r#"
@@ -271,6 +271,35 @@ fn damaged_repeated_and_foreign_files_do_not_count_and_hold_nothing_up() {
     );
     assert_contains(&waiting, "1 of east-holder-2, east-holder-3 must consent");
 
+    let waiting = said(
+        &dta,
+        r"cd desk; echo %PDF-1.7 >scan.pdf; echo %PDF-1.7 >handbook.pdf; touch -d 2001-01-01 handbook.pdf
+          { printf '\320\317\021\340'; iconv -t UTF-16LE ../three.txt; } >RE.msg; touch -d 2001-01-01 RE.msg
+          { echo '<html>'; sed 's/$/<br>/' ../three.txt; } >RE.htm
+          tail -n 3 ../three.txt >end.txt; sed 's/RESHARE/SESSION/' ../three.txt >unlock.txt
+          cp ../three.txt .three; touch Answer.txt; mkdir answers; echo hello >notes.txt
+          cd ..; reshare --yes",
+        WAITING,
+    );
+    for line in [
+        "scan.pdf: it is a PDF document",
+        "RE.msg: it is an office document",
+        "RE.htm: it is a web page",
+        "end.txt: the line `-----BEGIN DTA RESHARE ANSWER-----` is missing",
+        "unlock.txt: this is an answer, but a reshare answer is expected",
+        ".three: its name is hidden",
+        "Answer.txt: the line",
+        "answers: it is not a file",
+    ] {
+        assert_contains(&waiting, &format!("not counted: {line}"));
+    }
+    for other in ["handbook.pdf", "notes.txt", "east-reshare-2", "plan.toml"] {
+        assert!(
+            !waiting.contains(&format!("not counted: {other}")),
+            "{waiting}"
+        );
+    }
+
     said(
         &dta,
         "sed 's/^/> /; s/$/\\r/' three.txt >'desk/Re: reshare.eml'; reshare --yes",
@@ -296,6 +325,11 @@ fn after_a_restart_the_approvals_count_and_the_holders_answer_again() {
 
     let again = said(&dta, "reshare --yes", WAITING);
     assert_contains(&again, "the earlier request has ended");
+    let void = sh(&dta, "ls taken/*-dave-* | sed 's/.*-dave-//'").ok();
+    assert_contains(
+        &again,
+        &format!("Such a share has {void:.8} in its file name."),
+    );
     assert_contains(
         &again,
         "not counted: dave.txt: it answers an earlier request",
@@ -321,10 +355,6 @@ fn a_mistake_in_the_flags_is_named_and_leaves_no_file() {
             "--add names dave twice",
         ),
         (
-            "--add ../holders/east-holder-1.holder.pub",
-            "east-holder-1 is a holder already",
-        ),
-        (
             "--remove east-holder-1 --remove east-holder-2",
             "would have 1 holder, but need 2",
         ),
@@ -340,6 +370,10 @@ fn a_mistake_in_the_flags_is_named_and_leaves_no_file() {
     ] {
         assert_contains(said(&dta, &format!("reshare {flags}"), 2), message);
     }
+    assert_contains(
+        said(&dta, "reshare --add ../holders/east-holder-1.holder.pub", 6),
+        "east-holder-1 is a holder already",
+    );
     assert_contains(
         said(&dta, "reshare --cancel", 6),
         "no reshare is in progress",
@@ -382,7 +416,7 @@ fn other_flags_or_another_directory_get_a_way_out() {
     );
     let report = sh(
         &dta,
-        "reshare --json --domain-m 1 --domain-pub ../erin.holder.pub || test $? = 4",
+        "reshare --json --domain-m 1 --domain-pub ../erin.holder.pub || test $? = 6",
     )
     .ok();
     let report: serde_json::Value = serde_json::from_str(report.lines().next().unwrap()).unwrap();

@@ -130,7 +130,7 @@ fn an_epoch_or_manifest_that_contradicts_what_the_holder_saw_is_refused() {
     newer.record_manifest(authority, Epoch::new(2), ManifestHash::from_bytes([1; 32]));
     assert_eq!(
         attempt(&newer).unwrap_err().to_string(),
-        "the authority shows epoch 1, but this holder has seen epoch 2: its state was rolled back"
+        "the authority shows epoch 1, but this holder has seen epoch 2: this is an earlier request, or its state was rolled back"
     );
     let mut fork = HolderCheckpointFile::default();
     fork.record_manifest(authority, Epoch::new(1), ManifestHash::from_bytes([1; 32]));
