@@ -3,9 +3,12 @@
 //!
 //! Six words are enough, because the owner has fixed them first. A forger needs about 2^66 slow hashes.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Mutex;
 
 use base::error::{refused, usage};
+use base::sync::lock;
 use base::{Hash, Hex, Result};
 use operator_protocol::fingerprint::{self, TypedFingerprint};
 use operator_protocol::holder::{HolderName, HolderPublicKeys, ShareRecipient};
@@ -18,6 +21,10 @@ const FINGERPRINT_WORDS: usize = 6;
 const SALT: &[u8] = b"dta person v1";
 /// scrypt N = 2^15, r = 8: 32 MiB and about a tenth of a second.
 const WORK_FACTOR: u8 = 15;
+
+/// The hashes so far, by work factor and public keys. A plan is reviewed again when it is signed, and a mistyped
+/// fingerprint repeats a whole form. Each would take seconds for 16 holders.
+static KNOWN_HASHES: Mutex<BTreeMap<(u8, Vec<u8>), Hash>> = Mutex::new(BTreeMap::new());
 
 /// A name, and the keys that are said to belong to it in one role. It displays as "dave as a holder".
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,10 +143,14 @@ fn hash_keys(sign_key: &HolderKey, recipient: &str) -> Hash {
     } else {
         WORK_FACTOR
     };
-    let mut hash = [0; 32];
-    let cost = scrypt::Params::new(work, 8, 1).expect("the parameters are valid");
-    scrypt::scrypt(&keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
-    Hex(hash)
+
+    let mut known = lock(&KNOWN_HASHES);
+    *known.entry((work, keys)).or_insert_with_key(|(_, keys)| {
+        let mut hash = [0; 32];
+        let cost = scrypt::Params::new(work, 8, 1).expect("the parameters are valid");
+        scrypt::scrypt(keys, SALT, &cost, &mut hash).expect("scrypt can give 32 bytes");
+        Hex(hash)
+    })
 }
 
 impl ConfirmedKeyOwner {
@@ -240,6 +251,20 @@ mod tests {
         };
         assert_eq!(dave().fingerprint(), AS_A_HOLDER);
         assert_eq!(approver.fingerprint(), AS_AN_APPROVER);
+    }
+
+    #[test]
+    fn a_persons_keys_are_hashed_only_once() {
+        let recipient = "a recipient that no other test has";
+        hash_keys(&dave().sign_key, recipient);
+
+        let marked = Hex([7; 32]);
+        for ((_, keys), hash) in lock(&KNOWN_HASHES).iter_mut() {
+            if keys.ends_with(recipient.as_bytes()) {
+                *hash = marked;
+            }
+        }
+        assert_eq!(hash_keys(&dave().sign_key, recipient), marked);
     }
 
     #[test]
