@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+import dta_commands
+import holder_page
 from measure import Cost, Row
 from stage import Build, Size, Stage
 
@@ -17,7 +19,12 @@ Part = Callable[[Stage], Iterator[Row]]
 Rows = dict[str, Row]
 
 # A part sets up what it needs on an empty stage, and yields the same rows at each size.
-PARTS: dict[str, Part] = {}
+PARTS: dict[str, Part] = {
+    "dta": dta_commands.commands,
+    "dta-revocations": dta_commands.revocations,
+    "dta-group": dta_commands.group,
+    "holder-page": holder_page.screens,
+}
 CHECKOUT = Path(__file__).resolve().parents[3]
 
 
