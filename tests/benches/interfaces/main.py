@@ -12,6 +12,7 @@ from pathlib import Path
 
 import dta_commands
 import holder_page
+import login_service
 from measure import Cost, Row
 from stage import Build, Size, Stage
 
@@ -24,6 +25,8 @@ PARTS: dict[str, Part] = {
     "dta-revocations": dta_commands.revocations,
     "dta-group": dta_commands.group,
     "holder-page": holder_page.screens,
+    "login-sqlite": login_service.on_sqlite,
+    "login-postgres": login_service.on_postgres,
 }
 CHECKOUT = Path(__file__).resolve().parents[3]
 

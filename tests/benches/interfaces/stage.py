@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
-from measure import Cost, beside_servers, median
+from measure import Cost, beside_servers, cpu_ms, median, peak_mib
 
 Size = Literal["small", "large"]
 START_TIMEOUT_S = 300
@@ -75,6 +75,10 @@ class Stage:
     def with_servers(self, job: Callable[[], Cost]) -> Cost:
         """The cost that `job` returns, and that of the servers meanwhile."""
         return beside_servers((server.pid for server in self.servers.values()), job)
+
+    def cost_since_start(self, server: str) -> Cost:
+        pid = self.servers[server].pid
+        return Cost(cpu_ms(pid), peak_mib(pid))
 
     @cached_property
     def start_floor(self) -> Cost:
