@@ -4,9 +4,9 @@
 use audit::{AuditEvent, OperatorIdentity};
 use base::Hex;
 use base::time::unix_seconds;
-use operator_protocol::operator::{BackupReply, MAX_REPLY_LEN};
+use operator_protocol::operator::{EncodedBackupReply, MAX_REPLY_LEN};
 use operator_protocol::transcript::TOOL;
-use state::backup::{BackupMetadata, CreateBackupError, MAX_BACKUP_LEN, StateBackup};
+use state::backup::{BackupMetadata, CreateBackupError, MAX_BACKUP_LEN};
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::{Problem, ProblemType};
@@ -22,7 +22,7 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         operator: OperatorIdentity,
-    ) -> Result<BackupReply, Problem> {
+    ) -> Result<EncodedBackupReply, Problem> {
         controller.phase.ensure_unlocked()?;
 
         // The backup must not contain a change that the log lacks.
@@ -53,7 +53,9 @@ impl Controller {
             operator,
         })?;
         self.shared.status.record_backup(Some(unix_seconds()));
-        reply(&backup)
+
+        let (document, trailer) = backup.lines();
+        Ok(EncodedBackupReply::new(document, trailer, &backup.sha256()))
     }
 
     /// Exports the log key to an operator. That key decrypts nothing, but lets an auditor test identities against the
@@ -74,17 +76,6 @@ impl Controller {
         self.log(AuditEvent::LogKeyExported { operator })?;
         Ok(sealed)
     }
-}
-
-fn reply(backup: &StateBackup) -> Result<BackupReply, Problem> {
-    let unreadable =
-        |error: serde_json::Error| Problem::new(ProblemType::Internal, error.to_string());
-    let (document, trailer) = backup.lines();
-    Ok(BackupReply {
-        document: serde_json::from_slice(document).map_err(unreadable)?,
-        trailer: serde_json::from_slice(trailer).map_err(unreadable)?,
-        sha256: hex::encode(backup.sha256()),
-    })
 }
 
 fn backup_problem(error: CreateBackupError<hsm_client::HsmError>) -> Problem {

@@ -113,7 +113,7 @@ impl OperatorServer {
                 None => return,
             };
 
-            if send(&mut write, &reply).await.is_err() {
+            if send(&mut write, reply).await.is_err() {
                 return;
             }
             slot.is_working.store(false, Ordering::Relaxed);
@@ -211,9 +211,9 @@ async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8
 
 async fn send(
     write: &mut OwnedWriteHalf,
-    reply: &OperatorSocketReply<OperatorReplyBody>,
+    reply: OperatorSocketReply<OperatorReplyBody>,
 ) -> std::io::Result<()> {
-    tokio::time::timeout(SEND_TIMEOUT, write.write_all(&reply.to_line())).await?
+    tokio::time::timeout(SEND_TIMEOUT, write.write_all(&reply.into_line())).await?
 }
 
 #[cfg(test)]

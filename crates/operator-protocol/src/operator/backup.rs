@@ -1,6 +1,6 @@
 //! Backups, the drills that prove that they can be decrypted, and the log key.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::AcceptedShare;
@@ -89,4 +89,31 @@ pub struct BackupReply {
     pub trailer: Value,
     /// SHA-256 of the file in hex, as recorded in the audit log.
     pub sha256: String,
+}
+
+/// A [`BackupReply`] as the authority sends it. Its lines are JSON already, and as a [`Value`] they would take several
+/// times their size in the process that has the secrets.
+#[derive(Debug)]
+pub struct EncodedBackupReply(pub(super) Vec<u8>);
+
+impl EncodedBackupReply {
+    pub fn new(document: &[u8], trailer: &[u8], sha256: &[u8; 32]) -> Self {
+        let between = format!(r#","sha256":"{}","trailer":"#, hex::encode(sha256));
+        let parts: [&[u8]; 5] = [
+            br#"{"document":"#,
+            document,
+            between.as_bytes(),
+            trailer,
+            b"}",
+        ];
+        Self(parts.concat())
+    }
+}
+
+impl Serialize for EncodedBackupReply {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let reply: BackupReply =
+            serde_json::from_slice(&self.0).map_err(serde::ser::Error::custom)?;
+        reply.serialize(serializer)
+    }
 }

@@ -27,7 +27,7 @@ use crate::session::ShareEnvelope;
 
 pub use backup::{
     BackupReply, DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, DrillStatus,
-    MAX_CHUNK_LEN,
+    EncodedBackupReply, MAX_CHUNK_LEN,
 };
 pub use change::{
     ChangeAbortReply, ChangeCommitReply, ChangeDocuments, DestroyedKey, ManifestChainReply,
@@ -147,7 +147,6 @@ macro_rules! answers {
 }
 
 answers!(
-    BackupReply,
     ChangeAbortReply,
     ClockConfirmReply,
     CustomerListReply,
@@ -155,6 +154,7 @@ answers!(
     DrillLoadReply,
     DrillProgress,
     DrillReply,
+    EncodedBackupReply,
     HsmChangeProgress,
     HsmChangeReply,
     HsmCommitReply,
@@ -214,6 +214,17 @@ impl<T: Serialize> OperatorSocketReply<T> {
             Ok(answer) => serde_json::json!({"id": self.id, "ok": answer}),
             Err(problem) => serde_json::json!({"id": self.id, "problem": problem}),
         })
+    }
+}
+
+impl OperatorSocketReply<OperatorReplyBody> {
+    /// The same bytes as [`Self::to_line`], without parsing a backup.
+    pub fn into_line(self) -> Vec<u8> {
+        let Ok(OperatorReplyBody::EncodedBackupReply(backup)) = &self.result else {
+            return self.to_line();
+        };
+        let start = format!(r#"{{"id":{},"ok":"#, self.id);
+        [start.as_bytes(), backup.0.as_slice(), b"}\n".as_slice()].concat()
     }
 }
 

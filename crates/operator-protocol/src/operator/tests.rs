@@ -285,3 +285,14 @@ fn a_reply_of_another_type_is_refused() {
         "{problem}"
     );
 }
+
+#[test]
+fn an_encoded_backup_is_sent_as_any_other_reply_would_be() {
+    let backup = EncodedBackupReply::new(br#"{"a":["\n"],"v":1}"#, br#"{"mac":"00"}"#, &[7; 32]);
+    let reply = OperatorSocketReply {
+        id: 7,
+        result: Ok(OperatorReplyBody::from(backup)),
+    };
+    let expected = reply.to_line();
+    assert_eq!(reply.into_line(), expected);
+}
