@@ -131,8 +131,8 @@ bench: ## what issuing, sign-ins and each command, page and package call cost
 	cargo build --release --locked --package authority --target-dir target/authority
 	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --features mpin/bench --locked
 	$(MAKE) release
-	@packaging/scripts/clients.sh python
-	target/clients/bin/python -B tests/benches/interfaces/main.py
+	@packaging/scripts/clients.sh install
+	PATH="$$PWD/target/tools:$$PATH" target/clients/bin/python -B tests/benches/interfaces/main.py
 
 lint: formatting lint-clients clippy ## formatting, clippy, and the linters and type checkers of the packages
 

@@ -50,8 +50,9 @@ case ${1:-} in
     declarations
     npx eslint --max-warnings 0 .
     npx tsc --project "$root/tests/benches/peers"
+    npx tsc --project "$bench"
     npx tsc --project "$root/docs/examples/login"
-    (cd "$root"; clients/javascript/node_modules/.bin/eslint --config clients/javascript/eslint.config.js --max-warnings 0 tests/compat/stores.cjs tests/benches/peers tests/system/packages docs/examples/login)
+    (cd "$root"; clients/javascript/node_modules/.bin/eslint --config clients/javascript/eslint.config.js --max-warnings 0 tests/compat/stores.cjs tests/benches/{interfaces,peers} tests/system/packages docs/examples/login)
     for file in "${declared[@]}"; do
       diff "types/$file" "$root/target/types/$file" || { echo "try: make clients" >&2; exit 1; }
     done

@@ -97,6 +97,7 @@ for_tests() {
 for_bench() {
   for_book
   need postgresql has_postgres
+  need chromium-headless-shell
   need nodejs has node
   need strace
   need time any_file /usr/bin/time

@@ -95,18 +95,18 @@ def on_postgres(stage: Stage) -> Iterator[Row]:
     yield from measure_login(stage, postgres)
 
 
-def start_login(stage: Stage, setup_flags: str = "") -> str:
-    """Starts the instance `login` on two new D-TAs, and returns its issuer, which has no TLS. It has no users."""
+def start_login(stage: Stage, setup_flags: str = "", scheme: str = "http") -> str:
+    """Starts the instance `login` on two new D-TAs, and returns its issuer. It has no users."""
     for name in ("east", "west"):
         stage.found_dta(name)
     customer = stage.add_customer("site", "east", "west")
 
     port = free_port()
     stage.run(f"""
-        dta setup login --root "$PWD/login" --issuer http://localhost:{port} --customer {customer} {setup_flags}
+        dta setup login --root "$PWD/login" --issuer {scheme}://localhost:{port} --customer {customer} {setup_flags}
         sed -i /^monitor_listen/d {ETC}/*.toml""")
     stage.start_roles("login", "verifier", "portal")
-    return f"http://localhost:{port}"
+    return f"{scheme}://localhost:{port}"
 
 
 def enrol(stage: Stage, name: str, flags: str = "") -> None:

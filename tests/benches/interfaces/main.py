@@ -13,6 +13,8 @@ from pathlib import Path
 import dta_commands
 import holder_page
 import login_service
+import packages
+import pin_page
 from measure import Cost, Row
 from stage import Build, Size, Stage
 
@@ -27,6 +29,9 @@ PARTS: dict[str, Part] = {
     "holder-page": holder_page.screens,
     "login-sqlite": login_service.on_sqlite,
     "login-postgres": login_service.on_postgres,
+    "pin-page": pin_page.pin_page,
+    "python": packages.python,
+    "javascript": packages.javascript,
 }
 CHECKOUT = Path(__file__).resolve().parents[3]
 

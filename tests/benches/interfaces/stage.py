@@ -54,8 +54,8 @@ class Stage:
         """Runs a script that is not measured, and returns its standard output."""
         return self._run(["bash", "-euo", "pipefail", "-c", script], subprocess.PIPE).decode()
 
-    def time(self, command: str, runs: int = 1, status: int = 0) -> Cost:
-        """The median cost of one command and of the servers meanwhile. No shell reads the command.
+    def time(self, command: str, runs: int = 1, status: int = 0, servers: bool = True) -> Cost:
+        """The median cost of one command and, with `servers`, of the servers meanwhile. No shell reads the command.
 
         `{run}` stands for the number of the run. The last standard output is in the file `last.out`.
         """
@@ -70,7 +70,7 @@ class Stage:
             seconds = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
             return Cost(seconds * 1000, int((self.folder / "last.peak").read_text().split()[-1]) / 1024)
 
-        return median(runs, lambda run: self.with_servers(lambda: once(run)))
+        return median(runs, lambda run: self.with_servers(lambda: once(run)) if servers else once(run))
 
     def with_servers(self, job: Callable[[], Cost]) -> Cost:
         """The cost that `job` returns, and that of the servers meanwhile."""
