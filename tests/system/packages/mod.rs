@@ -458,7 +458,7 @@ fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
         "5a".repeat(32)
     );
     for (fields, status) in [
-        ("", 200),
+        ("", 503),
         (named.as_str(), 200),
         ("user-agent: probe\r\n", 503),
     ] {
