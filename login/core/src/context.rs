@@ -13,7 +13,7 @@ use crate::records::{DailyLoginCounts, LoginEvent};
 use crate::secrets::MacLabel;
 use crate::settings::{LoginSettings, RegisteredApp};
 use crate::store::{EventsToday, LoginDatabase, LoginStore, NewLoginEvent, UsageQuota};
-use crate::{DAY, LoginRefusal, MacKey, Result, Seconds, quotas};
+use crate::{DAY, HOUR, LoginRefusal, MacKey, Result, Seconds, quotas};
 
 /// A login may wait for one or two batches at each of its commits.
 const MAX_BATCH_DURATION: Duration = Duration::from_millis(4);
@@ -170,7 +170,13 @@ impl<'a> LoginContext<'a> {
     pub fn daily_counts(&self, count: u32) -> Result<Vec<DailyLoginCounts>> {
         let tally = |ago: u32| {
             let from = (self.now / DAY - Seconds::from(ago)) * DAY;
-            let (logins, wrong_pins) = self.store.count_pins(from, from + DAY)?;
+            // A sign-in that began before midnight may commit after it.
+            let is_over = from + DAY + HOUR <= self.now;
+            let is_whole = self.now - from < self.settings.event_retention;
+            let (logins, wrong_pins) = match is_over && is_whole {
+                true => self.store.count_pins_of_past_day(from)?,
+                false => self.store.count_pins(from, from + DAY)?,
+            };
             Ok(DailyLoginCounts {
                 from,
                 logins,

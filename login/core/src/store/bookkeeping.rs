@@ -1,6 +1,7 @@
 //! The queries about events, quotas, the outbox, a running import, and the one row of `meta`.
 
 use base::Hash;
+use base::sync::lock;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -8,11 +9,11 @@ use super::columns::{SqlParams, ToColumn, column, to_columns};
 use super::{KEYS_PER_STATEMENT, LoginStore, placeholders, row_placeholders};
 use crate::email::format_time;
 use crate::events::{EventFilter, LoginEventKind};
-use crate::ids::{DeviceId, OutboxEmailId, PageEpoch, UserId};
+use crate::ids::{DatabaseEra, DeviceId, OutboxEmailId, PageEpoch, UserId};
 use crate::name_normalisation::strip_invisible;
 use crate::records::{ImportBatch, LoginEvent, OutboxEmail};
 use crate::user_changes::UserChanges;
-use crate::{Result, Seconds, random};
+use crate::{DAY, Result, Seconds, random};
 
 /// The condition of the index `event_by_kind`, which leaves out the events of every sign-in.
 const INDEXED_BY_KIND: &str = "what NOT IN ('login', 'token')";
@@ -92,6 +93,13 @@ impl DetailWithChanges {
 pub(crate) struct AggregatedEvent {
     row: i64,
     times: u32,
+}
+
+/// The PINs that were typed on one day, as counted in `era`.
+#[derive(Clone, Copy)]
+pub(super) struct PastPinCounts {
+    era: DatabaseEra,
+    right_and_wrong: (u32, u32),
 }
 
 /// How often something may happen to one user, device or network.
@@ -234,6 +242,26 @@ impl LoginStore<'_> {
         self.query_rows(&sql, &[&LoginEventKind::UserRemoved.name()], |row| {
             Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?))
         })
+    }
+
+    /// The right and the wrong PINs of a day that is over, and whose events have not begun to expire.
+    ///
+    /// Gain: the console's first page reads one day's events, and not those of two weeks. Invariant: such a day's
+    /// events change only by a restore or a rollback, which begins a new era.
+    pub(crate) fn count_pins_of_past_day(&self, from: Seconds) -> Result<(u32, u32)> {
+        let era = self.head().era;
+        let known = lock(&self.database.past_pin_counts).get(&from).copied();
+        if let Some(known) = known.filter(|known| known.era == era) {
+            return Ok(known.right_and_wrong);
+        }
+
+        let right_and_wrong = self.count_pins(from, from + DAY)?;
+        let counts = PastPinCounts {
+            era,
+            right_and_wrong,
+        };
+        lock(&self.database.past_pin_counts).insert(from, counts);
+        Ok(right_and_wrong)
     }
 
     /// The right and the wrong PINs of a period.

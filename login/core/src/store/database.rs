@@ -1,6 +1,7 @@
 //! What a verifier keeps of its database while it runs, and what it checks before each decision.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,6 +9,7 @@ use std::time::Instant;
 
 use base::sync::lock;
 
+use super::bookkeeping::PastPinCounts;
 use super::pin_attempt_refunds::{self, RefundQueue};
 use super::rollback_marks::rollback_error;
 use super::row_key::{RowMacKey, unwrapping_keys, wrapping_keys};
@@ -79,6 +81,8 @@ pub struct LoginDatabase {
     pub(super) confirmed: Mutex<Option<(Seconds, Instant)>>,
     /// Where the search for an administrator begins.
     pub(super) known_administrator: Mutex<Option<UserId>>,
+    /// By the start of their day.
+    pub(super) past_pin_counts: Mutex<BTreeMap<Seconds, PastPinCounts>>,
 }
 
 impl LoginDatabase {
@@ -230,6 +234,7 @@ impl LoginDatabase {
             refunds: Arc::default(),
             confirmed: Mutex::default(),
             known_administrator: Mutex::default(),
+            past_pin_counts: Mutex::default(),
         }
     }
 

@@ -2,18 +2,19 @@
 
 use base::Hex;
 use base::sync::lock;
+use sql::{TransactionAccess, TransactionEnd};
 use unicode_normalization::UnicodeNormalization;
 
 use super::columns::{ToColumn, column, to_columns};
 use super::{KEYS_PER_STATEMENT, LoginStore, SqlParams, in_clause};
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::name_normalisation::{normalise_email, plain_form};
-use crate::records::{
-    DeviceRecord, DeviceState, SkippedReminders, User, UserFilter, UserStatusFilter,
-};
+use crate::records::{DeviceRecord, SkippedReminders, User, UserFilter, UserStatusFilter};
 use crate::user_search::UserSearch;
 use crate::{Error, LoginRefusal, Result, Seconds};
 
+/// The devices that have finished enrolling, and that no D-TA blocks.
+const ENROLLED: &str = "listed_by = '[]' AND last_login IS NOT NULL";
 /// The devices that may log in, leaving their PIN attempts aside.
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
     AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
@@ -132,21 +133,25 @@ impl LoginStore<'_> {
         wanted: UserFilter,
         limit: u32,
     ) -> Result<Vec<User>> {
-        let enrolled = "listed_by = '[]' AND last_login IS NOT NULL";
         let only = match wanted.only {
             None => "true".to_owned(),
             Some(UserStatusFilter::NoDevice) => format!(
                 "disabled_at IS NULL
-                 AND (SELECT count(*) FROM device WHERE device.user = id AND {enrolled} AND state = 'active') = 0"
+                 AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND {ENROLLED} AND state = 'active')"
             ),
             // Few devices are locked, so the query starts from them.
             Some(UserStatusFilter::Locked) => format!(
-                "disabled_at IS NULL AND id IN (SELECT user FROM device WHERE state = 'locked' AND {enrolled})"
+                "disabled_at IS NULL AND id IN (SELECT user FROM device WHERE state = 'locked' AND {ENROLLED})"
             ),
             Some(UserStatusFilter::Disabled) => "disabled_at IS NOT NULL".to_owned(),
         };
 
-        self.page_of_users(&only, &[], text, wanted.skip, limit)
+        let find = || self.page_of_users(&only, &[], text, wanted.skip, limit);
+        if wanted.only != Some(UserStatusFilter::NoDevice) {
+            return find();
+        }
+        // In a snapshot, PostgreSQL plans for today's sizes, and can read each table once instead of once for each user.
+        self.transaction(TransactionAccess::Snapshot, TransactionEnd::Commit, find)
     }
 
     /// The members of a group who match the search for `text`, sorted by name. Unlike `LIKE`, `replace` heeds the case
@@ -373,9 +378,14 @@ impl LoginStore<'_> {
         self.run("DELETE FROM device WHERE identity = ?1", &[&identity])
     }
 
-    pub(crate) fn count_devices(&self, state: DeviceState) -> Result<u32> {
-        let sql = "SELECT count(*) FROM device WHERE state = ?1 AND listed_by = '[]' AND last_login IS NOT NULL";
-        self.query_value(sql, &[&state])
+    pub(crate) fn count_active_devices(&self) -> Result<u32> {
+        let sql = format!("SELECT count(*) FROM device WHERE state = 'active' AND {ENROLLED}");
+        self.query_value(&sql, &[])
+    }
+
+    pub(crate) fn count_locked_devices(&self) -> Result<u32> {
+        let sql = format!("SELECT count(*) FROM device WHERE state = 'locked' AND {ENROLLED}");
+        self.query_value(&sql, &[])
     }
 
     /// The devices in use under this master key, and their users.

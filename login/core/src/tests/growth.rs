@@ -9,13 +9,13 @@ use crate::cluster_members::VerifierDetails;
 use crate::help_desk::UserDetails;
 use crate::users::UserUpdate;
 use crate::{
-    BackupTrust, DatabaseStartupState, DeviceEndReason, EventFilter, HOUR, LoginContext, Result,
-    UserFilter, UserStatusFilter,
+    BackupTrust, DAY, DatabaseStartupState, DeviceEndReason, EventFilter, HOUR, LoginContext,
+    Result, UserFilter, UserStatusFilter,
 };
 
 type Job = fn(&LoginContext<'_>) -> Result<()>;
 
-const JOBS: [(&str, Job); 17] = [
+const JOBS: [(&str, Job); 18] = [
     ("events of a rare kind", |login| {
         find_events(login, Some("locked"), None, 1)
     }),
@@ -37,6 +37,10 @@ const JOBS: [(&str, Job); 17] = [
     }),
     ("locked users", |login| {
         find_users(login, UserStatusFilter::Locked, "lou")
+    }),
+    ("the number of locked devices", |login| {
+        assert_eq!(login.store.count_locked_devices()?, 1);
+        Ok(())
     }),
     ("disabled users", |login| {
         find_users(login, UserStatusFilter::Disabled, "dan")
@@ -210,6 +214,32 @@ fn no_single_change_or_filter_reads_a_whole_table_of_sqlite() {
 #[test]
 fn no_single_change_or_filter_reads_a_whole_table_of_postgres() {
     assert_flat(LoginFixture::on_postgres());
+}
+
+#[test]
+fn the_chart_reads_a_past_day_once_and_follows_today_and_the_expiry() {
+    let mut fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("alice"));
+    let now = fixture.now.get();
+    fixture.execute_sql(&format!(
+        "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 500)
+         INSERT INTO event (at, what, user, address) SELECT {now} + i, 'login', '', '' FROM n"
+    ));
+    fixture.advance_clock(DAY + HOUR);
+    let logins = |fixture: &LoginFixture| {
+        let days = fixture.login().daily_counts(2).unwrap();
+        [days[0].logins, days[1].logins]
+    };
+
+    let chart: Job = |login| login.daily_counts(2).map(drop);
+    assert!(work_of(&fixture, chart) > 500);
+    assert!(work_of(&fixture, chart) < 100);
+    fixture.sign_in(&phone);
+    assert_eq!(logins(&fixture), [501, 1]);
+
+    fixture.settings.event_retention = HOUR;
+    fixture.login().sweep().unwrap();
+    assert_eq!(logins(&fixture), [0, 1]);
 }
 
 #[test]
