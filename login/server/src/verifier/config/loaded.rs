@@ -1,7 +1,7 @@
 //! Loads the keys and other files that `verifier.toml` names, and checks that they belong together.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use mpin::server::PermitPolicy;
 use server_support::certificates::{certificates_to_pem, read_certificates};
 use server_support::config_in_effect::ConfigInEffect;
 use server_support::tls::PemFileSetting;
+use wire::address::IpRange;
 use zeroize::Zeroizing;
 
 use super::{Config, HelpDeskConfig, PermitSetting, PostgresConfig, SIGNING_KEY, USUAL_IDLE_DAYS};
@@ -159,12 +160,13 @@ impl LoadedVerifierConfig {
             )
         };
         let desk = settings.help_desk.as_ref();
+        let networks = config.phone_networks.as_ref();
 
         let all = keys! {
             own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app
                 log_events;
             alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
-                event_days verify_at mail_from phone_networks third_factor mail_recovery mails_per_hour require_proof
+                event_days verify_at mail_from third_factor mail_recovery mails_per_hour require_proof
                 stock_clients refresh_idle_days;
             alike by:
                 page = settings.page,
@@ -179,6 +181,7 @@ impl LoadedVerifierConfig {
                 mail_command = config.mail_command.is_empty(),
                 sms_command = config.sms_command.is_empty(),
                 help_desk = desk,
+                phone_networks = networks.map(|all| Vec::from_iter(all.iter().map(DigestedRange))),
         };
 
         // A verifier of 0.9.0 leaves the usual value out, and must not count as different for that during an upgrade.
@@ -431,6 +434,18 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
         }
     };
     Ok((media_type, bytes))
+}
+
+/// An address range as the digests of the settings cover it. Verifiers of two releases compare those digests, so the
+/// text must not depend on how [`IpRange`] stores the range.
+struct DigestedRange<'a>(&'a IpRange);
+
+impl Debug for DigestedRange<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let range = self.0.to_string();
+        let (first, prefix) = range.split_once('/').ok_or(fmt::Error)?;
+        write!(f, "IpRange {{ first: {first}, prefix: {prefix} }}")
+    }
 }
 
 fn read_secret(path: &Path) -> Result<base::text::ZeroizingText> {
