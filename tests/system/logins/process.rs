@@ -10,7 +10,7 @@ use crate::common::clock::{FakeClock, MonotonicMode};
 use crate::common::login_instance::{DATABASE, ETC, LoginInstance};
 use crate::common::pki;
 use crate::common::portal_client::TestPortalClient;
-use crate::common::process::{self, ServerProcess, dta, free_port, wait_for};
+use crate::common::process::{self, wait_for};
 use crate::common::shell_commands::assert_contains;
 use crate::instances::monitoring::{metrics_under, names_with_prefix};
 
@@ -270,16 +270,10 @@ fn each_service_of_a_login_that_is_down_fails_the_doctor() {
         );
     };
 
-    let listen = format!("127.0.0.1:{}", free_port());
-    let keys = format!(
-        "listen = '{listen}'\nurl = 'http://{listen}'\nissuer = '{}'",
-        instance.issuer
-    );
-    instance.write(&format!("{ETC}/console.toml"), &keys);
-    instance.configure("console", "verifier_socket = 'console.sock'");
-    let command = instance.command(dta(), &format!("console --config {ETC}/console.toml"));
-    let mut console = ServerProcess::start(command, &instance.path("console.log"));
-    console.wait_until("listening", || TcpStream::connect(&listen).is_ok());
+    let (console, _) = super::degraded::start_console(&mut instance);
+    wait_for("the restarted verifier", || {
+        instance.run("status").code == 0
+    });
     instance.run("doctor --root .").ok();
 
     instance.configure("console", "client_id = 'desk'");
