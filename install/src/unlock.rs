@@ -11,6 +11,7 @@ use cli_support::Instance;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io;
 use operator_protocol::operator::{AuthorityState, StatusReport};
+use operator_protocol::temporary_holder;
 use quorum::AuthorityId;
 
 use crate::steps::DtaSubprocess;
@@ -70,13 +71,21 @@ impl GuidedUnlock<'_> {
 
             let with_share =
                 |one: &ScriptedHolderKey| Some((one.clone(), self.awaited_share(&status, &one.0)?));
-            match self.keys.iter().find_map(with_share) {
+            let is_temporary = status.set.holders == [temporary_holder::NAME];
+            let unlock = match self.keys.iter().find_map(with_share) {
                 Some(((key, passphrase), share)) => {
                     self.forget_log(&key)?;
                     unlock
                         .with("--holder-key", [key])
                         .with("--passphrase-file", [passphrase])
                         .with("--share", [share])
+                }
+                None if is_temporary => {
+                    return Err(by_email::waiting_error(&status, serde_json::json!({})).remedy_is(format!(
+                        "finish its first ceremony with `dta init {}`, in the directory where that began. Then run the \
+                         same command again",
+                        self.instance.name
+                    )));
                 }
                 // The operator need not repeat the flag while the request is out.
                 None if self.is_remote || request.exists() => {
@@ -85,8 +94,13 @@ impl GuidedUnlock<'_> {
                 }
                 None if terminal_io::can_ask() => unlock,
                 None => return Err(self.sealed_error(&status)),
+            };
+
+            // No person has to read what the temporary holder is shown.
+            match is_temporary {
+                true => unlock.output().map(drop)?,
+                false => unlock.run()?,
             }
-            .run()?;
         }
     }
 

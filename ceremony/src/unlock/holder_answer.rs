@@ -127,10 +127,10 @@ impl HolderWithShare<'_> {
         );
         let answerable = verify_with_share(question).map_err(|error| match error.verdict() {
             Some(verdict) => refused(verdict, &error).with_remedy(error.remedy()),
-            None if matches!(error, SessionRefusal::Log(_)) => Error::from(error).remedy_is(format!(
-                "do not answer, and call the other holders; only if they confirm that a restore has replaced a \
-                 lost log, run {forget}"
-            )),
+            None if matches!(error, SessionRefusal::Log(_)) => {
+                let remedy = error.remedy().unwrap_or_default();
+                Error::from(error).remedy_is(format!("{remedy}. The whole command is {forget}"))
+            }
             None => Error::from(error),
         })?;
 

@@ -12,8 +12,11 @@ use base::text::MAX_FILE_LEN;
 use ceremony::change::reshare::Handover;
 use ceremony::cli::current_set_plan;
 use ceremony::keys::key_path;
+use ceremony::unlock::restore_warning::confirm_hsm_takeover;
 use cli_support::instance_files::{create_error, entries};
-use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
+use cli_support::operator_client::{
+    OperatorSocketArgs, instance_with_new_manifest, manifest_chain,
+};
 use cli_support::output::{is_json, print_json};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
@@ -392,8 +395,10 @@ impl<'a> GuidedInit<'a> {
             is_remote: self.is_remote,
             keys: &keys,
             shares: entries(&self.out)?,
-            new_log: None,
+            // The temporary holder is the operator, who needs no warning of a restore.
+            new_log: is_temporary.then(|| chain.authority_id()),
         };
+        confirm_hsm_takeover(&self.socket.status()?, self.args.yes)?;
         unlock.run()?;
 
         // The temporary share stays until the handover's last step.
@@ -521,7 +526,7 @@ impl<'a> GuidedInit<'a> {
             let (key, passphrase) = self.temporary().key();
             (keys, passphrases) = (vec![key], vec![passphrase]);
         }
-        DtaSubprocess::new("ceremony run")?
+        let ceremony = DtaSubprocess::new("ceremony run")?
             .arg(self.genesis_plan())
             .with(
                 "--state-dir",
@@ -532,8 +537,13 @@ impl<'a> GuidedInit<'a> {
             .with("--approval", approvals)
             .with("--holder-key", keys)
             .with("--passphrase-file", passphrases)
-            .with("--so-pin-file", &self.args.so_pin_file)
-            .run()
+            .with("--so-pin-file", &self.args.so_pin_file);
+
+        // What the ceremony says about handing out shares does not apply to the temporary one.
+        match self.is_remote {
+            true => ceremony.output().map(drop),
+            false => ceremony.run(),
+        }
     }
 
     /// The existing files that an earlier ceremony may have written.
@@ -583,6 +593,14 @@ impl<'a> GuidedInit<'a> {
         }
 
         let plan = self.genesis_plan();
+        if !plan.exists() && !marker.exists() {
+            let what = format!(
+                "the ceremony's records cannot be checked without {}",
+                plan.display()
+            );
+            return Err(conflict(what).remedy_is("omit --plan and --out"));
+        }
+
         steps::verify_records(&self.out, &plan, show_fingerprints)?;
         current_set_plan::store(self.instance, 1, &files::read_text(&plan, MAX_FILE_LEN)?);
 
@@ -632,7 +650,10 @@ impl<'a> GuidedInit<'a> {
             print_wrapped("", &hints);
         } else {
             steps::print_step_log_location();
-            backup::print_what_to_keep(self.instance, InstanceKind::Dta);
+            // After a handover, as after any reshare, the program prints this when it ends.
+            if instance_with_new_manifest().is_none() {
+                backup::print_what_to_keep(self.instance, InstanceKind::Dta);
+            }
             steps::print_remaining_steps(self.instance);
         }
         print_wrapped(
@@ -691,9 +712,8 @@ mod tests {
         machine.assert_refuses("this D-TA is set up for", || {
             init(&machine, "--public-authority localhost")
         });
-        machine.assert_refuses("cannot read the current holders", || {
-            init(&machine, "--m 1")
-        });
+        let unread = init(&machine, "--m 1").unwrap_err();
+        assert_eq!(unread.to_string(), "cannot read the current holders");
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl ParticipantArgs {
 
         let names = Vec::from_iter(roster.iter().map(|holder| holder.name.as_str()));
         Err(conflict(format!(
-            "{flag} does not match this D-TA's current people; {} holders unlock it: {}",
+            "this D-TA does not match {flag}; {} holders unlock it: {}",
             manifest.unlock.threshold(),
             names.join(", ")
         ))

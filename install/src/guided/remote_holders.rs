@@ -169,9 +169,15 @@ impl TemporaryHolder<'_> {
     }
 
     fn remove_key(&self) -> Result {
-        ["passphrase", "holder.seen", "holder.pub", "holder"]
-            .iter()
-            .try_for_each(|extension| remove(&self.file(extension)))
+        [
+            "passphrase",
+            "holder.seen",
+            "holder.seen.all",
+            "holder.pub",
+            "holder",
+        ]
+        .iter()
+        .try_for_each(|extension| remove(&self.file(extension)))
     }
 }
 

@@ -602,7 +602,7 @@ fn an_initialisation_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_sto
     let _servers = start_dta(root, "east");
     assert!(
         run_line(root, "init east --root .")
-            .failed(3)
+            .failed(WAITING)
             .contains("0 of 2 shares")
     );
     let mut last = found();

@@ -26,7 +26,7 @@ fn a_corrected_flag_takes_effect_before_the_initial_ceremony_and_is_refused_afte
     assert!(!east.root.join("etc").exists());
     let people = "--domain-pub dora.holder.pub --approver-pub xena.holder.pub --approver-pub yves.holder.pub";
     assert_output_contains(
-        found(&format!("{first} --tls-key one.key {people}")).failed(4),
+        found(&format!("{first} --tls-key one.key {people}")).failed(WAITING),
         "dta ceremony approve east-plan.toml",
     );
     assert_output_contains(

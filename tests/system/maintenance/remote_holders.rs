@@ -258,7 +258,8 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
     };
     assert_closed(&east);
     assert_output_contains(
-        east.sh("dta audit export-key --out log.key").failed(6),
+        east.sh("dta audit export-key --out log.key --yes east")
+            .failed(6),
         NOT_YET,
     );
     let temporary = "--holder-key east-ceremony/temporary-init-holder.holder \
@@ -309,8 +310,7 @@ fn a_holder_refuses_a_handover_after_which_the_operator_keeps_a_power() {
     let (east, init) = begin(&world, TWO_HOLDERS);
     east.sh(&init).failed(WAITING);
 
-    let keeps_share =
-        "dta reshare --cancel; dta reshare --m 2 --add ../home/ann.holder.pub || test $? = 6";
+    let keeps_share = "dta reshare --cancel; dta reshare --no-approvers --m 2 --add ../home/ann.holder.pub || test $? = 6";
     east.sh(keeps_share).ok();
     assert_output_contains(
         take_share(&east, "ann", "").failed(4),
@@ -415,6 +415,6 @@ fn a_repeated_init_compares_its_flags_with_the_current_holders() {
     east.servers.clear();
     assert_output_contains(
         init(&east, "--holder-pub east.holder.pub").failed(6),
-        "--holder-pub or --new-holder does not match this D-TA's current people; 1 of 1 holders unlock it: heir",
+        "this D-TA does not match --holder-pub or --new-holder; 1 of 1 holders unlock it: heir",
     );
 }
