@@ -8,7 +8,7 @@ use super::*;
 const WAIVER: &str = "--without-off-site-backup";
 const FOLDER: &str = "var/backups/dta/east";
 /// The exit code of a reshare that waits for people.
-const UNANSWERED: i32 = 4;
+const UNANSWERED: i32 = 6;
 
 /// A D-TA whose program copies to `../copy`. That program fails while `../broken-at` matches the D-TA's status.
 fn copying_dta(world: &TestDeployment) -> DeployedMachine {
