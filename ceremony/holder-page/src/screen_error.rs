@@ -86,7 +86,7 @@ impl From<&SessionRefusal> for ScreenError {
                  not answer, and call the other holders."
             }
             SessionRefusal::OldShare { .. } | SessionRefusal::Share(_) => {
-                "Go back, and choose your newest share of this D-TA."
+                "Go back, and choose your newest share of this D-TA. If you have no other, call the other holders."
             }
             SessionRefusal::NotOnRoster { .. } => {
                 "Go back, and choose your key and your newest share of this D-TA. If you have already done so, and \

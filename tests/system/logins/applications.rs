@@ -336,7 +336,7 @@ fn a_script_learns_what_has_changed_what_exists_and_why_a_command_has_failed() {
         ("user add", 2, "required arguments"),
         ("uesr", 2, "uesr"),
         // A server has no result in JSON, but an error.
-        ("portal --config missing.toml", 1, "missing.toml"),
+        ("portal --config missing.toml", 2, "missing.toml"),
     ] {
         let output = instance.run(&format!("{line} --json-errors"));
         let object: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();

@@ -554,7 +554,10 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     let forged = theirs.request("forged.txt");
     std::fs::copy(fake.path("reshare.toml"), dta.path("reshare.toml")).unwrap();
     let printed = plan.answer_of_old(&forged, 1).failed(4);
-    assert!(printed.contains("this share is for authority"), "{printed}");
+    assert!(
+        printed.contains("but the request comes from the D-TA"),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn a_made_up_authority_with_the_real_roster_is_refused() {
     assert!(
         error
             .to_string()
-            .starts_with("this share is for authority "),
+            .starts_with("this share is for another D-TA (authority "),
         "{error}"
     );
     assert_eq!(error.verdict(), Some("other-set"));
@@ -524,7 +524,7 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
     let error = attempt(SessionLogCheckpoint { size: 4, root }).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the authority shows an audit log of 3 entries, but this holder has seen 4: the log was truncated or \
+        "the authority shows an audit log of 3 entries, but this holder has seen 4: this is an earlier request, or the log was truncated or \
          rolled back"
     );
     assert!(error.remedy().unwrap().contains("do not answer"));

@@ -133,7 +133,9 @@ impl SessionRefusal {
             Self::OtherAuthority { .. } => Some(
                 "use your share for this authority. If you have already done so, do not answer, and call the other holders",
             ),
-            Self::OldShare { .. } => Some("use the share from the latest ceremony"),
+            Self::OldShare { .. } => Some(
+                "use the share from the latest ceremony. If you have none, call the other holders",
+            ),
             Self::UnknownSet { .. } => Some(
                 "if this share is from a reshare that was aborted or is unfinished, use your current share, or none if \
                  you are new; otherwise do not answer, and call the other holders",

@@ -144,7 +144,9 @@ fn only_a_current_holder_with_her_own_unlock_share_answers() {
     let valid = ValidInput::new(instance.share(1).header(), |it| {
         verify_for_signer(visit.asked(), &alice, Some(it)).map(drop)
     });
-    valid.but("is for authority 0909", |it| it.genesis = other_authority());
+    valid.but("another D-TA (authority 0909", |it| {
+        it.genesis = other_authority()
+    });
     valid.but("another set", |it| it.set_id = SetId::from_bytes([9; 16]));
     valid.but("belongs to bob", |it| *it = instance.share(2).header());
 

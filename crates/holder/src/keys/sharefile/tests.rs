@@ -33,7 +33,9 @@ fn a_colleagues_share_is_refused_and_named() {
     );
     assert_eq!(
         error.remedy(),
-        Some("use your own share; a holder cannot enter somebody else's")
+        Some(
+            "use your own share; a holder cannot enter somebody else's. If you generated a key twice, use the other key file"
+        )
     );
     assert_eq!(error.verdict(), Some("wrong-holder"));
 }
