@@ -5,7 +5,8 @@ use std::path::Path;
 
 use base::{Error, Result};
 use cli_support::terminal_io;
-use quorum::{ManifestChain, SetId, ShareHeader};
+use holder::session::pins_a_manifest;
+use quorum::{ManifestChain, ShareHeader};
 
 use super::file_search::{self, is_named_for};
 use crate::cli::share_args::{HolderFiles, HolderShareArgs, open_keys};
@@ -70,12 +71,6 @@ pub(crate) fn find_own_share(
         "your share was not found, so it cannot be used to verify the request; pass --share or --paper",
     );
     Ok(None)
-}
-
-/// A forger could list a marked id, but not with the manifest that it pins.
-fn pins_a_manifest(id: SetId, chain: &ManifestChain) -> bool {
-    let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
-    manifests.any(|manifest| manifest.unlock.set_id() == id && manifest.pinning_set_id() == id)
 }
 
 fn not_in_chain(share: &Path) -> Error {

@@ -118,7 +118,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
     assert_contains(&refusal, "This is an old share, which was replaced on 2");
     assert!(
         refusal.ends_with(&format!(
-            "has {in_use:.8} in its file name. Go back, and choose your newest share of this D-TA."
+            "has {in_use:.8} in its file name. Go back, and choose your newest share of this D-TA. If you have no other, call the other holders."
         )),
         "{refusal}"
     );

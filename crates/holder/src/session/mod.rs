@@ -14,5 +14,5 @@ pub use log_rollback::LogRollbackError;
 pub use refusal::SessionRefusal;
 pub use verify::{
     AnswerableSession, CLOCK_TOLERANCE, IncomingSession, IncomingSessionWithShare, RosterChange,
-    VerifiedSession, verify_for_signer, verify_session, verify_with_share,
+    VerifiedSession, pins_a_manifest, verify_for_signer, verify_session, verify_with_share,
 };

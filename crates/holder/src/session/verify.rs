@@ -12,7 +12,7 @@ use operator_protocol::session::{
 };
 use quorum::{
     Epoch, FormatVersion1, Holder, HolderSet, HolderSigningKey, Manifest, ManifestChain,
-    ManifestHash, Name, SetKind, ShareCollector, ShareHeader, ShareVerdict, Timestamp,
+    ManifestHash, Name, SetId, SetKind, ShareCollector, ShareHeader, ShareVerdict, Timestamp,
 };
 
 use super::checkpoint_file::{HolderCheckpointFile, ManifestComparison, NodeSelfReport};
@@ -184,7 +184,9 @@ pub fn verify_for_signer<'a>(
     // Nor is a new holder, who may have brought the share of a reshare that has not taken effect.
     let set = &incoming.chain.current().unlock;
     let in_use = set.set_id();
-    if share.is_some_and(|share| incoming.chain.find_set(&share.set_id).is_none()) {
+    if share.is_some_and(|share| {
+        share.set_id != in_use && !is_earlier_set(share.set_id, incoming.chain)
+    }) {
         let since = first_created(incoming.chain, |epoch| epoch == set.epoch());
         return Err(SessionRefusal::UnknownSet { since, in_use });
     }
@@ -308,11 +310,23 @@ fn check_committed(chain: &ManifestChain) -> Result<(), SessionRefusal> {
     Ok(())
 }
 
+/// Forgers must not get a holder to take the share in use for an old one, by listing its id in a manifest of their own.
+fn is_earlier_set(id: SetId, chain: &ManifestChain) -> bool {
+    chain.find_set(&id).is_some() && (!id.is_marked() || pins_a_manifest(id, chain))
+}
+
 /// When the first manifest with a wanted epoch was created, or else the current one.
 fn first_created(chain: &ManifestChain, is_wanted: impl Fn(Epoch) -> bool) -> Timestamp {
     let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
     let first = manifests.find(|manifest| is_wanted(manifest.unlock.epoch()));
     first.unwrap_or(chain.current()).created
+}
+
+/// Whether the chain has the manifest that this unlock set was dealt for. A forger could list a marked id, but not with the manifest that it pins.
+#[must_use]
+pub fn pins_a_manifest(id: SetId, chain: &ManifestChain) -> bool {
+    let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+    manifests.any(|manifest| manifest.unlock.set_id() == id && manifest.pinning_set_id() == id)
 }
 
 fn manifest_in(chain: &ManifestChain, hash: ManifestHash) -> Option<&Manifest> {
