@@ -205,11 +205,15 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
     let backup = east
         .sh("sha256sum $(ls ../east-kept/folder/*.backup | tail -n 1) | cut -c-64")
         .ok();
-    assert_output_contains(&told.stdout, backup.trim());
+    let told_text = told.stdout.clone();
     told.failed(WAITING);
 
     let shown = unlock(&east, "ann", &shares[0]);
-    for part in ["RESTORED from a backup", "A NEW LOG", backup.trim()] {
+    let words = operator_protocol::fingerprint::from_hash(
+        &hex::decode(backup.trim()).unwrap().try_into().unwrap(),
+    );
+    assert_output_contains(&told_text, &words);
+    for part in ["RESTORED from a backup", "A NEW LOG", &words] {
         assert_output_contains(&shown, part);
     }
     assert_eq!(awaited(&east, &remote), "holders [ben]");
