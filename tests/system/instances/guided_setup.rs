@@ -527,9 +527,9 @@ fn an_initialisation_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_sto
     }
     let found = || attended(root, "init east --root .");
     let mut first = found();
-    first.answer("host name", &format!("localhost:{}", free_port()));
+    first.answer("for a trial): ", "");
     first
-        .answer("for a trial): ", "")
+        .answer("host name", &format!("localhost:{}", free_port()))
         .answer("create one): ", "");
     first.expect("TRIAL: ").expect("holder 1: ").press(b"\x03");
     assert_eq!(first.end().code, 1);
