@@ -786,14 +786,9 @@ fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
-/// A message without its advice for the command line.
 fn format_reason(message: &str) -> String {
-    let plain = message
-        .split_once("; ")
-        .filter(|(_, advice)| advice.contains("`dta "))
-        .map_or(message, |(what, _)| what);
-    let stop = if plain.ends_with('?') { "" } else { "." };
-    format!("Reason: {}{stop}", strip_invisible(plain))
+    let stop = if message.ends_with('?') { "" } else { "." };
+    format!("Reason: {}{stop}", strip_invisible(message))
 }
 
 fn url_encode(text: &str) -> String {

@@ -17,6 +17,9 @@ pub enum Error {
     /// The mistake of asking for a name or an id that is taken.
     #[error("{0}")]
     Exists(String),
+    /// A mistake with advice for the command line, which the console leaves out.
+    #[error("{0}; {1}")]
+    Advised(Box<Self>, String),
     #[error("{name}: {0}", name = database_name(.0))]
     Database(sql::Error),
     /// Something else has changed a row, a value or a part of the schema.
@@ -52,9 +55,21 @@ fn database_name(error: &sql::Error) -> &'static str {
 }
 
 impl Error {
+    pub(crate) fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self::Advised(Box::new(self), advice.into())
+    }
+
+    /// The error to decide by.
+    pub fn without_advice(&self) -> &Self {
+        match self {
+            Self::Advised(mistake, _) => mistake,
+            other => other,
+        }
+    }
+
     /// The part of the error that an unauthenticated caller may see.
     pub fn refusal(&self) -> LoginRefusal {
-        match self {
+        match self.without_advice() {
             Self::Refused(refusal) => *refusal,
             Self::OAuth(..) | Self::Mistake(_) | Self::Exists(_) => LoginRefusal::Malformed,
             _ => LoginRefusal::Unavailable,
@@ -64,7 +79,7 @@ impl Error {
     /// Whether the service is at fault, and not its caller.
     pub fn is_failure(&self) -> bool {
         !matches!(
-            self,
+            self.without_advice(),
             Self::Refused(_) | Self::OAuth(..) | Self::Mistake(_) | Self::Exists(_)
         )
     }

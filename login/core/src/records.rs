@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use base::Hex;
 use serde::{Deserialize, Serialize};
 
-use crate::Seconds;
 use crate::ids::{
     DatabaseEra, DeviceId, InvitationChannel, InvitedBy, MasterId, OutboxEmailId, SessionId, UserId,
 };
 use crate::name_normalisation::normalise_email;
 use crate::user_changes::UserChanges;
+use crate::{Error, Seconds};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -430,13 +430,16 @@ impl ConsoleGivenEmail {
     }
 
     /// Why the address invites nobody, and what an operator can do.
-    pub(crate) fn advice(&self, user: &User) -> String {
-        format!(
-            "{0} entered the email address of {1}, but is no longer allowed to invite this user. No invitations \
-             are sent to the address until it is confirmed; if {2} is correct, confirm it with `dta user set NAME \
-             --email ADDRESS`",
-            self.member_name, user.name, self.address
-        )
+    pub(crate) fn refusal(&self, user: &User) -> Error {
+        let what = format!(
+            "{} entered the email address of {}, but is no longer allowed to invite this user. No invitations \
+             are sent to the address until it is confirmed",
+            self.member_name, user.name
+        );
+        Error::Mistake(what).with_advice(format!(
+            "if {} is correct, confirm it with `dta user set NAME --email ADDRESS`",
+            self.address
+        ))
     }
 
     pub(crate) fn invited_by(&self, channel: InvitationChannel) -> InvitedBy {

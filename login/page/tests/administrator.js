@@ -232,9 +232,9 @@ await examine(ada, 'console-filtered-events', 'A browser of hana was signed out.
 await ada.getByLabel('Up to this day').fill('2020-01-31');
 await click(ada, 'Filter');
 await sees(ada, 'No event matches');
-await ada.getByLabel('User name').fill('hanna');
+await ada.getByLabel('User name').fill('hana; ben');
 await click(ada, 'Filter');
-await sees(ada, 'there is no user "hanna"');
+await sees(ada, 'Reason: there is no user "hana; ben".');
 assert.equal(await ada.getByLabel('Kind').inputValue(), 'session-ended');
 
 // Of two saves of one form, one counts.

@@ -326,7 +326,11 @@ fn a_script_learns_what_has_changed_what_exists_and_why_a_command_has_failed() {
     }
 
     for (line, exit, message) in [
-        ("user add alice", 6, "alice already exists"),
+        (
+            "user add alice",
+            6,
+            "alice already exists; use `dta user invite`",
+        ),
         (
             "app add shop --redirect https://a.example/",
             6,

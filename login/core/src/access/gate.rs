@@ -471,7 +471,7 @@ impl<'tx, 's> InvitableUser<'tx, 's> {
         };
         match self.login.address_may_invite(&given, &self.user)? {
             true => Ok(self.attributed_to(given)),
-            false => Err(Error::Mistake(given.advice(&self.user))),
+            false => Err(given.refusal(&self.user)),
         }
     }
 

@@ -208,7 +208,7 @@ impl LoginContext<'_> {
                     if uninvited.contains(&old.id) {
                         match given {
                             Some(given) if !self.address_may_invite(given, &new)? => {
-                                changes.warnings.push(given.advice(&new))
+                                changes.warnings.push(given.refusal(&new).to_string())
                             }
                             _ => what.push("invite".to_owned()),
                         }

@@ -552,11 +552,9 @@ fn find_with_fallback(
             found.extend(fallback.iter().copied().filter(|one| one.label == *text));
         }
         let [one] = found[..] else {
-            return Err(Error::Mistake(format!(
-                "{} of {} match {text:?}; `dta user show` lists their ids",
-                pluralise(found.len(), "device"),
-                user.name
-            )));
+            let count = pluralise(found.len(), "device");
+            let what = format!("{count} of {} match {text:?}", user.name);
+            return Err(Error::Mistake(what).with_advice("`dta user show` lists their ids"));
         };
         chosen.push(one.identity);
     }

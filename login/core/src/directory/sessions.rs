@@ -72,10 +72,11 @@ impl LoginContext<'_> {
                 .iter()
                 .find_map(|entry| Some((entry, entry.get(id)?)));
             let (entry, named) = found.ok_or_else(|| {
-                Error::Mistake(format!(
-                    "this user has no session {:?}, or it has ended; see `dta user sessions NAME`",
+                let what = format!(
+                    "this user has no session {:?}, or it has ended",
                     shorten(id)
-                ))
+                );
+                Error::Mistake(what).with_advice("see `dta user sessions NAME`")
             })?;
 
             let client = named.client.as_deref();

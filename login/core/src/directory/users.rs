@@ -160,7 +160,7 @@ impl LoginContext<'_> {
 
     pub fn require_user(&self, name: &str) -> Result<User> {
         self.find_user(name)?.ok_or_else(|| {
-            Error::Mistake(format!("there is no user {name:?}; see `dta user list`"))
+            Error::Mistake(format!("there is no user {name:?}")).with_advice("see `dta user list`")
         })
     }
 
@@ -218,14 +218,10 @@ impl LoginContext<'_> {
     pub fn add_user(&self, person: &UserUpdate) -> Result<User> {
         self.atomically(|| match self.find_and_lock_user(&person.name)? {
             None => self.save_user(person),
-            Some(user) if user.is_disabled() => Err(Error::Exists(format!(
-                "{} already exists, and is disabled; to give the name to somebody else, first run `dta user remove` or `dta user rename`",
-                user.name
-            ))),
-            Some(user) => Err(Error::Exists(format!(
-                "{} already exists; use `dta user invite` for a new invitation",
-                user.name
-            ))),
+            Some(user) if user.is_disabled() => Err(Error::Exists(format!("{} already exists, and is disabled", user.name))
+                .with_advice("to give the name to somebody else, first run `dta user remove` or `dta user rename`")),
+            Some(user) => Err(Error::Exists(format!("{} already exists", user.name))
+                .with_advice("use `dta user invite` for a new invitation")),
         })
     }
 

@@ -109,7 +109,7 @@ impl LoginContext<'_> {
             };
             match ended {
                 // The session has ended since the page listed it.
-                Err(Error::Mistake(_)) => Ok(Some(())),
+                Err(error) if matches!(error.without_advice(), Error::Mistake(_)) => Ok(Some(())),
                 ended => ended.map(Some),
             }
         };

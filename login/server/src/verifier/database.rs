@@ -214,10 +214,10 @@ fn with_apps<T>(
         work(&database, &login, known)
     };
 
-    run().map_err(|error| match error {
-        Error::Mistake(text) => base::error::refused(text),
-        Error::Exists(text) => base::error::conflict(text),
-        other => add_remedy(other),
+    run().map_err(|error| match error.without_advice() {
+        Error::Mistake(_) => base::error::refused(error.to_string()),
+        Error::Exists(_) => base::error::conflict(error.to_string()),
+        _ => add_remedy(error),
     })
 }
 

@@ -126,7 +126,7 @@ pub(super) async fn answer(
 
     execute(verifier, credentials, request)
         .await
-        .map_err(|error| match error {
+        .map_err(|error| match error.without_advice() {
             Error::Refused(LoginRefusal::NotAllowed) => {
                 let only = format!(
                     "the console is only for members of the group {}",
@@ -136,7 +136,7 @@ pub(super) async fn answer(
             }
             Error::Refused(LoginRefusal::StaleRequest) => (NEEDS_PIN_STATUS, String::new()),
             Error::Refused(refusal) if refusal.status() < 500 => (401, refusal.to_string()),
-            Error::Mistake(text) | Error::Exists(text) => (409, text),
+            Error::Mistake(text) | Error::Exists(text) => (409, text.clone()),
             other => (500, other.to_string()),
         })
 }

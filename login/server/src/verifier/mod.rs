@@ -269,13 +269,12 @@ fn operator_reply(answer: login::Result<LoginOperatorResponse>) -> http::Respons
         }
         Ok(value) => json_reply(200, &value),
         Err(error) => {
-            let status = if matches!(error, Error::Mistake(_) | Error::Exists(_)) {
-                409
-            } else {
-                500
+            let status = match error.without_advice() {
+                Error::Mistake(_) | Error::Exists(_) => 409,
+                _ => 500,
             };
             let mut response = reply(status, "text/plain", error.to_string().into(), None);
-            if matches!(error, Error::Exists(_)) {
+            if matches!(error.without_advice(), Error::Exists(_)) {
                 let value = http::HeaderValue::from_static("true");
                 response
                     .headers_mut()

@@ -262,7 +262,7 @@ fn radius(call: &ForwardedPortalRequest, form: &FormParams) -> Result<BufferedRe
 }
 
 fn error_reply(error: &Error) -> BufferedResponse {
-    let (kind, description) = match error {
+    let (kind, description) = match error.without_advice() {
         Error::OAuth(kind, description) => (*kind, *description),
         Error::Mistake(description) | Error::Exists(description) => {
             (OAuthErrorCode::InvalidRequest, description.as_str())
