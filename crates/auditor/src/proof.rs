@@ -257,11 +257,6 @@ impl ConsistencyProof {
         Self { old, hashes, note }
     }
 
-    /// The size of the earlier log.
-    pub fn old_size(&self) -> u64 {
-        self.old
-    }
-
     /// Checks that the key signed a log that begins with the entries of `old`. Returns the proof's checkpoint.
     pub fn check(&self, old: TreeHead, key: &VerifierKey) -> Result<Checkpoint, InvalidProofError> {
         if old.size != self.old {
