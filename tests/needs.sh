@@ -42,6 +42,7 @@ needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/sof
   '(test(/^compat::/) - test(every_))' holder_page::earlier_releases::
 
 needs "root, to become another user" '[ $EUID = 0 ] && setpriv --reuid 47110 --bounding-set=-dac_override true' \
+  a_directory_that_cannot_be_listed \
   a_foreign_user_is_turned_away a_monitoring_user_may_only_look root_leaves_no_file_of_its_own a_command_with_sudo_ \
   a_listed_operator_adds_only_ an_operator_without_root_leads_ roots_private_environment_ dev_needs_no_root \
   an_unreadable_file_for_the_stick_ links::tests::as_root_ maintenance::shared_directories::

@@ -205,10 +205,8 @@ fn active_socket(instance: &Instance) -> Option<PathBuf> {
 
 /// `hsm_socket`, and then `other_hsm_sockets`.
 pub(crate) fn sockets(instance: &Instance) -> Result<Vec<PathBuf>> {
-    Ok(active_socket(instance)
-        .into_iter()
-        .chain(other_sockets(instance)?)
-        .collect())
+    let active = instance.resolved_path(ServerRole::Authority, "hsm_socket")?;
+    Ok(active.into_iter().chain(other_sockets(instance)?).collect())
 }
 
 /// The sockets of the spare HSMs.

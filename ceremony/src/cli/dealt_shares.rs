@@ -29,23 +29,26 @@ pub(crate) fn print_deletion_advice() {
     );
 }
 
-/// For a drill: if this share file or page lies beside a transcript, says that it may be the ceremony's copy. Returns
-/// whether it has said so.
+/// For a drill: says that this share file or page may be the ceremony's copy, unless no transcript lies beside it.
+/// Returns whether it has said so.
 pub(crate) fn warn_if_ceremonys_copy(share: &Path) -> bool {
     let is_transcript = |file: &Path| {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("transcript") && name.ends_with(".json")
     };
-    let beside = share
-        .canonicalize()
-        .map(|real| entries(files::low_level::parent_directory(&real)).unwrap_or_default());
-    if !beside.is_ok_and(|all| all.iter().any(|file| is_transcript(file))) {
+    // Reading a missing share has an error of its own.
+    let Ok(real) = share.canonicalize() else {
         return false;
-    }
+    };
+    let place = match entries(files::low_level::parent_directory(&real)) {
+        Ok(all) if !all.iter().any(|file| is_transcript(file)) => return false,
+        Ok(_) => "the same directory as a ceremony's transcript",
+        Err(_) => "a directory that cannot be listed",
+    };
 
     let fact = format!(
-        "{} is in the same directory as a ceremony's transcript, so it may be the ceremony's copy rather than the \
-         holder's. A drill tests only the copy that it reads.",
+        "{} is in {place}, so it may be the ceremony's copy rather than the holder's. A drill tests only the copy that \
+         it reads.",
         share.display()
     );
     print_diagnostic("warning: ", &fact);

@@ -24,7 +24,7 @@ pub fn unlock(socket: &OperatorSocketArgs, request_file: &Path) -> Result {
     write_request(request_file, &request)?;
 
     let mut not_counted = Vec::new();
-    for (file, text) in received_files() {
+    for (file, text) in received_files()? {
         let why = match ShareEnvelope::from_armour(&text) {
             Err(SessionAnswerError::Armour(
                 ArmourError::NoBegin(_)

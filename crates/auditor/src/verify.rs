@@ -306,7 +306,7 @@ impl LogVerifier<'_> {
         };
 
         let first = read.first;
-        let mut strays = find_stray_files(directory);
+        let mut strays = find_stray_files(directory)?;
         strays.extend(tiles.strays);
         strays.sort();
 
@@ -401,11 +401,10 @@ fn read_checkpoint(
 }
 
 /// Stray files in the log's directory, outside `tile`.
-fn find_stray_files(directory: &Path) -> Vec<PathBuf> {
-    let list = |folder: &Path| {
-        base::files::low_level::entries(folder)
-            .into_iter()
-            .flatten()
+fn find_stray_files(directory: &Path) -> Result<Vec<PathBuf>, LogVerifyError> {
+    let list = |folder: &Path| match base::files::low_level::entries(folder) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => Ok(Vec::new()),
+        listed => listed.map_err(LogVerifyError::io(folder)),
     };
     // A draft is still being written, or was left by a crash.
     let name = |path: &Path| {
@@ -417,12 +416,12 @@ fn find_stray_files(directory: &Path) -> Vec<PathBuf> {
     };
 
     let own = [JOURNAL, CHECKPOINT, RESERVE, BLOCKED, TILES, SHARDS];
-    let (shards, mut strays): (Vec<_>, Vec<_>) = list(&directory.join(SHARDS))
+    let (shards, mut strays): (Vec<_>, Vec<_>) = list(&directory.join(SHARDS))?
+        .into_iter()
         .partition(|path| name(path).bytes().all(|byte| byte.is_ascii_digit()));
-    let files = shards
-        .iter()
-        .flat_map(|shard| list(shard))
-        .chain(list(directory));
-    strays.extend(files.filter(|path| !own.contains(&name(path).as_str())));
-    strays
+    for folder in shards.iter().map(PathBuf::as_path).chain([directory]) {
+        let files = list(folder)?.into_iter();
+        strays.extend(files.filter(|path| !own.contains(&name(path).as_str())));
+    }
+    Ok(strays)
 }

@@ -101,3 +101,23 @@ fn a_drill_doubts_a_share_beside_its_transcript() {
         "does not prove that the share is current",
     );
 }
+
+#[test]
+fn a_directory_that_cannot_be_listed_is_not_taken_for_an_empty_one() {
+    let dta = Dta::unlocked("unlisted");
+    dta.sh("mkdir stick; cp $SHARE2 stick/own.share; cp -r state/audit log; chmod 100 stick log")
+        .ok();
+    let obeying_modes = |line: &str| {
+        dta.sh(&format!(
+            "setpriv --bounding-set=-dac_override,-dac_read_search dta {line}"
+        ))
+    };
+
+    let drill = obeying_modes("ceremony drill --share stick/own.share $KEY2");
+    assert_contains(&drill.stderr, "a directory that cannot be listed");
+    assert_contains(drill.failed(2), "pass --own-copy");
+
+    let verify = obeying_modes("audit verify --log log --vkey out/authority.vkey");
+    assert_ne!(verify.code, 0);
+    assert_contains(&verify.stderr, "cannot read log\n");
+}

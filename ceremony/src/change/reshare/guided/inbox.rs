@@ -17,6 +17,7 @@ use operator_protocol::change::reshare::{ReshareAnswer, ReshareAnswerError, Resh
 use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::session::SessionDocument;
 use quorum::Timestamp;
+use zeroize::Zeroizing;
 
 use crate::change::reshare::submit;
 use crate::cli::approvals;
@@ -61,8 +62,8 @@ pub(super) fn submit_answers(
     socket: &OperatorSocketArgs,
     request: &ManifestChangeRequest,
 ) -> Result<Vec<String>> {
-    let mut refused = unreadable_answers(&request.session.session);
-    for (file, answer) in read_answers() {
+    let mut refused = unreadable_answers(&request.session.session)?;
+    for (file, answer) in read_answers()? {
         let name = file.display();
         match answer {
             Err(error) => refused.push(format!("{name}: {}", error_chain(&error))),
@@ -85,32 +86,32 @@ pub(super) fn submit_answers(
 }
 
 /// The approvals and answers that belong to this completed reshare.
-pub(super) fn used_by(transcript: &ReshareTranscript) -> Vec<PathBuf> {
+pub(super) fn used_by(transcript: &ReshareTranscript) -> Result<Vec<PathBuf>> {
     let mut used = Vec::new();
-    for (file, signed) in read_approvals().unwrap_or_default().0 {
+    for (file, signed) in read_approvals()?.0 {
         if signed.approval.plan == transcript.plan {
             used.push(file.into());
         }
     }
 
-    for (file, answer) in read_answers() {
+    for (file, answer) in read_answers()? {
         if answer.is_ok_and(|answer| answer.session == transcript.session) {
             used.push(file);
         }
     }
-    used
+    Ok(used)
 }
 
 /// Every file that has an answer to a reshare, whole or damaged. Holders and mail programs choose the names.
-fn read_answers() -> Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)> {
+fn read_answers() -> Result<Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerError>)>> {
     let mut answers = Vec::new();
-    for (file, text) in received_files() {
+    for (file, text) in received_files()? {
         match ReshareAnswer::from_armour(&text) {
             Err(ReshareAnswerError::Armour(error)) if has_no_block(&error) => {}
             answer => answers.push((file, answer)),
         }
     }
-    answers
+    Ok(answers)
 }
 
 /// Whether a text has nothing that could be the block of an answer to a reshare.
@@ -125,10 +126,8 @@ fn has_no_block(error: &ArmourError) -> bool {
 }
 
 /// A line for each file that [`read_answers`] passes over, although somebody has probably put it here as an answer.
-fn unreadable_answers(session: &SessionDocument) -> Vec<String> {
-    let mut paths = entries(Path::new(".")).unwrap_or_default();
-    paths.sort();
-
+fn unreadable_answers(session: &SessionDocument) -> Result<Vec<String>> {
+    let paths = entries(Path::new("."))?;
     let mut lines = Vec::new();
     for path in paths.iter().filter(|path| !is_secret(path)) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -136,7 +135,7 @@ fn unreadable_answers(session: &SessionDocument) -> Vec<String> {
             lines.push(format!("{}: {reason}", name.replace(char::is_control, "?")));
         }
     }
-    lines
+    Ok(lines)
 }
 
 /// `None` for a file that [`read_answers`] returns, and for one that does not look like an answer.
@@ -195,20 +194,12 @@ fn is_secret(file: &Path) -> bool {
 }
 
 /// The files in the current directory that may be answers, each with its content.
-pub(crate) fn received_files() -> impl Iterator<Item = (PathBuf, zeroize::Zeroizing<Vec<u8>>)> {
-    let mut names = Vec::from_iter(
-        entries(Path::new("."))
-            .unwrap_or_default()
-            .iter()
-            .filter_map(|file| plain_name(file)),
-    );
-    names.retain(|file| !is_secret(file));
-    names.sort();
-
-    names.into_iter().filter_map(|file| {
+pub(crate) fn received_files() -> Result<impl Iterator<Item = (PathBuf, Zeroizing<Vec<u8>>)>> {
+    Ok(entries(Path::new("."))?.into_iter().filter_map(|path| {
+        let file = plain_name(&path).filter(|file| !is_secret(file))?;
         let text = files::read(&file, MAX_ARMOUR_LEN as u64).ok()?;
         Some((file, text))
-    })
+    }))
 }
 
 /// The name of a regular file. `None` for a hidden one, and for a name that would send control characters to the terminal.

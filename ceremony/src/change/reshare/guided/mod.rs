@@ -420,7 +420,7 @@ impl GuidedReshare {
         (self.back_up)();
 
         // The commit stands, so an untidy directory is only a warning.
-        if let Err(error) = files.archive(&inbox::used_by(transcript)) {
+        if let Err(error) = inbox::used_by(transcript).and_then(|used| files.archive(&used)) {
             print_diagnostic("warning: ", &error_chain(&error));
         }
         files.remove_request()

@@ -129,9 +129,9 @@ impl ReshareFiles {
 
     /// The shares that any run has written, and then the other files among `written`.
     pub(super) fn shares_and_documents(&self, mut written: Vec<PathBuf>) -> Vec<PathBuf> {
+        // After the commit, a shorter list is better than none.
         let mut all = entries(&self.out).unwrap_or_default();
         all.retain(|file| paper::parse_path(file).is_some());
-        all.sort();
 
         written.retain(|file| !all.contains(file));
         all.extend(written);
