@@ -16,7 +16,8 @@ const { CONSOLE_SOCKET, DESK, member, stopClock, user } = await import('./desk.j
 /** @type {?Cut} */
 let nextCut = null;
 let isDown = false;
-const relay = createServer(async (incoming, outgoing) => {
+// The console names no host on a Unix socket.
+const relay = createServer({ requireHostHeader: false }, async (incoming, outgoing) => {
   const body = await buffer(incoming);
   const { order } = JSON.parse(body);
   const cut = order.add || order.change || order.administer?.user || order.administer?.app ? nextCut : null;
