@@ -82,8 +82,9 @@ class Stage:
 
     @cached_property
     def start_floor(self) -> Cost:
-        """The floor of a command that has next to nothing to do: starting the program."""
-        return self.time("dta --version", runs=5)
+        """The floor of a command that has next to nothing to do: starting, and finding no instance."""
+        # `--version` takes longer than most commands, because it builds the help of all of them.
+        return self.time("dta status --root nowhere", runs=5, status=2)
 
     def start(self, name: str, command: str, ready: str, user: str | None = None) -> None:
         """Starts a server, and waits until the script `ready` succeeds."""
