@@ -24,8 +24,8 @@ use super::destination::Destination;
 use super::mirror::read_error;
 use super::mount::{MountChain, copier_ids};
 use super::off_site::{FolderVersion, POLL_INTERVAL};
-use super::real_path;
 use super::watchdog::{Progress, STALL_TIMEOUT, watch};
+use super::{BackupScope, real_path};
 use crate::steps;
 
 /// The home of the user who copies, and the time that the operator's program gets, as in `dta-copy@.service`.
@@ -83,7 +83,7 @@ impl CopyProgram {
         kind: InstanceKind,
     ) -> Result<Option<BackupStamp>> {
         if let Self::BuiltIn(destination) = self {
-            return destination.copy();
+            return destination.copy(BackupScope::Incremental);
         }
 
         // Given a link, a tool might copy only the link, and succeed.

@@ -20,7 +20,7 @@ use super::increment::Increment;
 use super::mirror::{Mirror, damaged_error, hash_from_disk, read_error};
 use super::off_site::{FolderVersion, is_rolled_back, lock, stamped_name};
 use super::watchdog::{Progress, STALL_TIMEOUT, watch};
-use super::{BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name, origin_in, real_path};
+use super::{BackupScope, BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name, origin_in, real_path};
 
 /// In the destination: the files that a copy has overwritten or removed, by time.
 const REPLACED_DIR: &str = "replaced";
@@ -101,11 +101,11 @@ impl Destination {
     }
 
     /// Copies the folder, and reads it back. Returns the stamp that records the copy.
-    pub(super) fn copy(&self) -> Result<Option<BackupStamp>> {
+    pub(super) fn copy(&self, scope: BackupScope) -> Result<Option<BackupStamp>> {
         // Two copies would share the staging directory. The folder's own lock would keep backups out.
         let _lock = lock(&self.instance.config_dir())?;
-        self.access(STALL_TIMEOUT, |this, mirror| {
-            let copied = this.copy_until_consistent(mirror);
+        self.access(STALL_TIMEOUT, move |this, mirror| {
+            let copied = this.copy_until_consistent(mirror, scope);
             copied.map_err(|error| this.with_default_remedy(error))
         })
     }
@@ -153,12 +153,16 @@ impl Destination {
     }
 
     /// No lock keeps backups out meanwhile, because a slow destination must not delay them.
-    fn copy_until_consistent(&self, mirror: &Mirror) -> Result<Option<BackupStamp>> {
+    fn copy_until_consistent(
+        &self,
+        mirror: &Mirror,
+        scope: BackupScope,
+    ) -> Result<Option<BackupStamp>> {
         let Mirror {
             folder, progress, ..
         } = *mirror;
 
-        let mut may_be_incremental = true;
+        let mut may_be_incremental = scope == BackupScope::Incremental;
         let copied = loop {
             let version = FolderVersion::read(folder, Some(progress))?;
             let increment = version.stamp.as_ref().filter(|_| may_be_incremental);

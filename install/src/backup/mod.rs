@@ -203,7 +203,7 @@ pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
         .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))
 }
 
-/// How much of a D-TA's log a backup copies and verifies. The state and the configuration are always whole.
+/// How much of a D-TA's log a backup or its copy verifies. The state and the configuration are always whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BackupScope {
     /// The whole current journal, and the shards that the folder lacks.

@@ -19,7 +19,7 @@ use super::copy_program::CopyProgram;
 use super::destination::Destination;
 use super::mirror::read_error;
 use super::watchdog::{Progress, STALL_TIMEOUT};
-use super::{BackupSet, catch_up, find_instance_with_folder, restore_prerequisites};
+use super::{BackupScope, BackupSet, catch_up, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -88,8 +88,9 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
 pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
     let stamp = match &args.to {
-        // The caller may be a `copy-backup` program, whose own caller has locked it.
-        Some(directory) => Destination::new(&instance, kind, directory).copy()?,
+        // The caller may be a `copy-backup` program, whose own caller has locked it. That caller sees only the exit
+        // code, and records a full copy.
+        Some(directory) => Destination::new(&instance, kind, directory).copy(BackupScope::Full)?,
         None => {
             let program = CopyProgram::read(&instance, kind)?.ok_or_else(|| {
                 refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))

@@ -138,6 +138,23 @@ fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_every
 }
 
 #[test]
+fn the_operators_own_program_is_recorded_as_a_full_copy_and_makes_one() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(&format!(
+        r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup
+           printf X | dd of={COPY}/log/journal bs=1 seek=200 conv=notrunc; {ADD_CUSTOMER}"#
+    ))
+    .ok();
+
+    copy_as_the_unit(&east);
+    assert_eq!(stamp(&east, "last-copy")["incremental"], Value::Null);
+    assert_copied(&east);
+}
+
+#[test]
 fn no_reshare_rests_on_an_incremental_copy() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {
