@@ -1,7 +1,7 @@
 //! Receipts, by which a caller whose reply was lost learns what its request has done.
 //!
-//! A receipt is written in the transaction of its change, so it survives whatever the change survives. It is encrypted
-//! under a key that only its caller has, because it may hold a new secret.
+//! A receipt is written in the transaction of its change, so it survives whatever the change survives, also a new era.
+//! It is encrypted under a key that only its caller has, because it may hold a new secret.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use serde::Serialize;
@@ -21,11 +21,10 @@ impl LoginContext<'_> {
         lifetime: Seconds,
     ) -> Result<()> {
         let plain = Zeroizing::new(serde_json::to_vec(content).expect("a receipt is JSON"));
-        let ciphertext = self
-            .era_key()
-            .encrypt(MacLabel::ReceiptKey, &[&key.0], &plain);
+        let service_key = &self.settings.key;
+        let ciphertext = service_key.encrypt(MacLabel::ReceiptKey, &[&key.0], &plain);
 
-        let hash = self.era_key().tag(MacLabel::Receipt, name);
+        let hash = service_key.tag(MacLabel::Receipt, name);
         self.store
             .save_receipt(hash, BASE64.encode(ciphertext), self.now + lifetime)
     }
@@ -36,14 +35,13 @@ impl LoginContext<'_> {
         name: &[&str],
         key: &SecretText,
     ) -> Result<Option<T>> {
-        let hash = self.era_key().tag(MacLabel::Receipt, name);
+        let service_key = &self.settings.key;
+        let hash = service_key.tag(MacLabel::Receipt, name);
         let row = self.store.find_pending(&hash, self.now)?;
 
         Ok(row.and_then(|row| {
             let ciphertext = BASE64.decode(row.content).ok()?;
-            let plain = self
-                .era_key()
-                .decrypt(MacLabel::ReceiptKey, &[&key.0], &ciphertext)?;
+            let plain = service_key.decrypt(MacLabel::ReceiptKey, &[&key.0], &ciphertext)?;
             serde_json::from_slice(&plain).ok()
         }))
     }

@@ -150,9 +150,9 @@ impl LoginContext<'_> {
 
     /// Tells a device whose reply was lost whether its approval has taken effect.
     pub fn own_approval(&self, asked: &OwnApprovalRequest) -> Result<Option<ApprovalReceipt>> {
-        let code = asked.code.normalised();
         let device = asked.device.id().to_string();
-        self.find_receipt(&["approval", &device, &code.0], &code)
+        let name = ["approval", &device, &self.hash_for_phone(&asked.code)];
+        self.find_receipt(&name, &asked.code.normalised())
     }
 
     /// Drops the waiting screen, because the person has answered "Not me" or the screen has given up.
@@ -207,11 +207,11 @@ impl LoginContext<'_> {
             None => Some(self.approve_browser(&pending, screen, &admitted)?),
         };
 
-        let code = code.normalised();
+        // The code's hash ends with the era, as the approval does.
         let device = admitted.device().to_string();
         self.leave_receipt(
-            &["approval", &device, &code.0],
-            &code,
+            &["approval", &device, &self.hash_for_phone(code)],
+            &code.normalised(),
             &receipt,
             APPROVAL_RECEIPT_LIFETIME,
         )?;

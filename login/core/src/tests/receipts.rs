@@ -2,7 +2,7 @@
 
 use super::administering::{known_apps, new_console_user};
 use super::fixture::{LoginFixture, RIGHT_PIN, TestPhone, assert_error_contains};
-use super::flow_helpers::full_instance;
+use super::flow_helpers::{full_instance, with_all_features};
 use crate::SecretText;
 use crate::administration::{AdminAppRequest, AdminUserRequest};
 use crate::api::{OwnApprovalRequest, PinPurpose};
@@ -57,6 +57,28 @@ fn a_repeated_change_does_not_undo_a_later_one() {
 
     let kim = fixture.login().require_user("kim").unwrap();
     assert!(kim.is_disabled() && !kim.is_in("ops"));
+}
+
+/// A restart of the server or a fail-over is a likely cause of a lost reply, and the member's token survives it.
+#[test]
+fn a_receipt_survives_a_restart_of_postgres() {
+    let fixture = with_all_features(LoginFixture::on_postgres());
+    let (_, ada) = new_console_user(&fixture, "ada", &["root"]);
+    let kim = fixture.enrol_user("kim", &[]).name.user();
+    let id = SecretText::random_long();
+    let invite = || {
+        let change = HelpDeskChange::Invite { by_mail: false };
+        let credentials = for_change(&fixture, &ada, &id);
+        fixture
+            .login()
+            .change_user_as_member(credentials, kim, &change)
+    };
+
+    let made = invite().unwrap().unwrap();
+    fixture.execute_sql("UPDATE meta SET era = DEFAULT");
+    assert_error_contains(invite(), "made before");
+    let shown = receipt(&fixture, &ada, &id);
+    assert!(matches!(shown, Some(ChangeReceipt::Invitation { url, .. }) if url.0 == made.url.0));
 }
 
 #[test]
