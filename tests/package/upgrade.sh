@@ -80,7 +80,7 @@ for dta in east west; do
   # The tutorial's only holder has left the share where the ceremony wrote it.
   step "$dta" "cp $dta-ceremony/*.share ."
   follow "$dta" $GUIDE "Restart the authority"
-  follow "$dta" $RELEASE "After the upgrade"
+  follow "$dta" $RELEASE "Upgrade from"
   await is_content "$dta" "$OF_A_TRIAL"
   follow "$dta" $GUIDE "Check the D-TA" works
   grep -q "runs the installed program" "$work/$dta.log"
