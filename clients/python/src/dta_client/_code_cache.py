@@ -48,7 +48,7 @@ def _private_directory() -> Path | None:
             directory.mkdir(0o700, exist_ok=True)
 
         real = Path(os.path.realpath(directory))
-        return real if _is_safe_path(real) and _is_own(real.lstat()) else None
+        return real if _is_safe_path(directory) and _is_own(real.lstat()) else None
     except OSError:
         return None
 

@@ -204,6 +204,15 @@ class MachineCode(unittest.TestCase):
             self.assertFalse(self.is_loaded())
         self.assertEqual(os.listdir(self.home), ["cache"])
 
+    @unittest.skipIf(os.geteuid() != 0, "only root can give a link away")
+    def test_another_users_link_in_a_sticky_directory_is_not_followed(self) -> None:
+        link = self.file.parent
+        link.parent.chmod(0o1777)
+        link.symlink_to(link.rename(self.home / "uploads"))
+        self.assertTrue(self.is_loaded())
+        os.lchown(link, 47110, -1)
+        self.assertFalse(self.is_loaded())
+
     def test_a_damaged_file_is_replaced(self) -> None:
         self.file.write_bytes(self.file.read_bytes()[:-1] + b"?")
         self.assertEqual([self.is_loaded(), self.is_loaded()], [False, True])
