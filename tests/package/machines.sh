@@ -24,7 +24,7 @@ exec 3>&2
 trap '{ echo "failed in line $LINENO"; tail -n 40 $(ls -tr "$work"/*.log | tail -n 4); on "$name" journalctl --lines 12 --unit "dta\*"; } >&3 2>&3' ERR
 ok() { echo "ok $*"; }
 await() { for _ in {1..300}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
-on() { nsenter --all --target "$(<"$work/$1.pid")" env -i PATH=/usr/sbin:/usr/bin HOME=/root TERM=dumb bash -ec "cd; ${*:2}"; }
+on() { nsenter --all --target "$(<"$work/$1.pid")" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root TERM=dumb bash -ec "cd; ${*:2}"; }
 export -f on
 # exits CODE COMMAND...: `set -e` ignores a command behind `!`, and `!` would be content with any failure.
 exits() { local code=0; "${@:2}" || code=$?; [ "$code" = "$1" ]; }

@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
 # Removes the tutorial's trial, follows docs/guide/start/production.md on four machines, and counts the operators' commands.
+# Then a D-TA's machine is lost and restored, and Ansible sets up a fifth machine twice.
 #   production.sh ROOT   machines.sh says what ROOT is
 # shellcheck source=tests/package/machines.sh
 . "$(dirname "$0")/machines.sh"
-MOST_COMMANDS=30
+# shellcheck source=tests/package/people.sh
+. "$source/tests/package/people.sh"
+MOST_COMMANDS=32 MOST_FOR_A_RESTORE=5 WAITING=6
+PAGE=guide/start/production.md
 log=$work/production.log count=0
 
 # operate LINE [PROMPT ANSWER]...: an operator types a line of the manual, on the machine that its prompt names.
@@ -12,23 +16,47 @@ operate() {
   count=$((count + 1))
   typed "$name" "${1#*# }" "${@:2}" >>"$log"
 }
-# at_home SCRIPT: what people do on their own computers. They share the machine `monitor`, where no D-TA's files are.
-at_home() { on monitor "cd home; $1" >>"$work/people.log" 2>&1; }
-home=$work/monitor/root/home
 firing() { on monitor "curl -sS localhost:9090/api/v1/alerts" | jq -e --arg name "$1" 'any(.data.alerts[]; .labels.alertname == $name)'; }
+is_copied() { on "$1" "diff -r --exclude 'last-*' /var/backups/dta*/$1 /mnt/backups/$1" >"$work/copy.log"; }
 
-# What the page says that you need. SoftHSM2 stands for a vendor's library.
-for name in east west login monitor; do
-  mkdir "$work/$name".{copies,anchor}
-  boot "$name" --bind "$work/$name.copies:/mnt/backups" --bind "$work/$name.anchor:/mnt/anchor"
-  certify "$name" 90
-  # Stands in for an editor, into which the operator pastes a block, and for ssh.
-  on "$name" "printf '#!/bin/sh\ncat /root/pasted >\$1\n' | install /dev/stdin /usr/bin/editor
-    printf '#!/bin/sh\ncp \${1#*:} \$2\n' | install /dev/stdin /usr/bin/scp"
-done
+# hardware NAME: the flags for what is plugged into a machine. Its HSM outlives it.
+hardware() { echo --bind /dev/fuse --bind "$work/$1.hsm:/srv/hsm" --bind "$work/$1.anchor:/srv/second-disk"; }
+
+# provide NAME: a machine with what the page says that you need.
+provide() {
+  rm -rf "$work/$1.anchor"
+  mkdir -p "$work/$1".{hsm,anchor}
+  # shellcheck disable=SC2046
+  boot "$1" $(hardware "$1")
+  certify "$1" 90
+  echo "${address[monitor]} vault.example" >>"$work/$1/etc/hosts"
+
+  # Stands in for an editor, into which the operator pastes a block, and for scp.
+  on "$1" "printf '#!/bin/sh\ncat /root/pasted >\$1\n' | install /dev/stdin /usr/bin/editor
+    printf '#!/bin/sh\ncp \${1#*:} \$2\n' | install /dev/stdin /usr/local/bin/scp"
+  # SoftHSM2 stands for a vendor's library. It needs the group softhsm, and writes to a directory that the unit does not know.
+  on "$1" "echo directories.tokendir = /srv/hsm >/etc/softhsm/softhsm2.conf; install -d -m 2770 -g softhsm /srv/hsm"
+  install /dev/stdin "$work/$1/usr/local/bin/vendor-tool" <<'TOOL'
+#!/bin/sh -e
+softhsm2-util --init-token --free --label "$3" --pin 86420975 --so-pin 13579086
+chmod -R g+rwX /srv/hsm
+TOOL
+
+  # The machine `monitor` is also the backup host.
+  [ "$1" != monitor ] || return 0
+  on "$1" "ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; ssh-keyscan -t ed25519 vault.example >.ssh/known_hosts 2>&-"
+  on monitor "id $1 || useradd --create-home $1; install -d -o $1 /home/$1/backups
+    install -Dm644 /dev/stdin /etc/ssh/keys/$1" <"$work/$1/root/.ssh/id_ed25519.pub" >/dev/null 2>&1
+
+  # The page's lines for fstab. A container has no block device, so a directory plays the second disk.
+  sed -n "s/^east@/$1@/p; s|^LABEL=anchor \(\S*\) ext4 |/srv/second-disk \1 none bind,|p" "$source/docs/$PAGE" >"$work/$1/root/pasted"
+  [ "$1" != login ] || sed -i 2d "$work/login/root/pasted"
+}
+
+provide monitor
+on monitor "echo AuthorizedKeysFile /etc/ssh/keys/%u >/etc/ssh/sshd_config.d/keys.conf; systemctl start prometheus ssh"
+for name in east west login; do provide "$name"; done
 echo "${address[login]} console.example" >>"$work/login/etc/hosts"
-on login systemctl start nginx
-on monitor systemctl start prometheus
 
 mapfile -t trial < <(lines guide/start/tutorial.md "^[0-9]")
 for line in "${trial[@]}"; do
@@ -41,106 +69,137 @@ for line in "${remove[@]}"; do operate "$line" "to remove it" "${line##* }"; don
 for name in east west login; do
   [ -z "$(on "$name" "ls /etc/dta; systemctl list-units --plain --no-legend --state active 'dta*'")" ]
 done
-ok "the trial is removed: $count commands"
-
-install -d -m 700 "$home"
-at_home "umask 077; echo 'a horse that counts to seven' >passphrase
-  for who in ann ben cy dave dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done"
-# approve PLAN: the approvers get the plan from east or west, and send their files back.
-approve() {
-  cp "$work/$name/root/$1" "$home"
-  at_home "for who in xena yves; do dta ceremony approve $1 --holder-key \$who.holder --passphrase-file passphrase; done"
-  mv "$home"/*.approval "$work/$name/root"
-}
-mapfile -t init < <(lines guide/start/production.md "Initialise each")
-for line in "${init[@]:0:2}"; do
-  name=${line%%#*}
-  on "$name" "mkdir -p /srv/hsm /etc/systemd/system/dta-hsm@.service.d; usermod -aG softhsm dta-hsm
-    printf '[Service]\nReadWritePaths=/srv/hsm\n' >/etc/systemd/system/dta-hsm@.service.d/vendor.conf; systemctl daemon-reload
-    echo directories.tokendir = /srv/hsm >/etc/softhsm/softhsm2.conf
-    softhsm2-util --init-token --free --label vault --pin 86420975 --so-pin 13579086; chown -R dta-hsm: /srv/hsm" >"$work/hsm.log"
-  cp "$home"/*.holder.pub "$work/$name/root"
-  exits 4 operate "$line --ca-file ca.pem" "unless 443" "$name.example" "library*" /usr/lib/softhsm/libsofthsm2.so \
-    "label of the token" vault "${PIN[@]}" "${TLS[@]}" \
-    "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
-    "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
-  approve "$name-plan.toml"
-done
-for line in "${init[@]:2}"; do
-  cp -p "$home"/{ann,ben,cy,dee,don}.holder "$work/${line%%#*}/root"
-  operate "$line"
-  rm "$work/$name/root"/*.holder
-done
-mv "$work"/east/root/east-ceremony/*.share "$home"
-
-mapfile -t start < <(lines guide/start/production.md "Start the login")
-cp "$source/docs/examples/nginx.conf" "$work/login/root/pasted"
-certbot=$work/login/etc/letsencrypt/live/login.example
-install -D "$work/ca/login.key" "$certbot/privkey.pem"
-cat "$work"/ca/{login,issuing}.pem >"$certbot/fullchain.pem"
 # Mail replaces the trial's texts with the new ones.
 for name in "${machines[@]}"; do rm -f "$work/$name"/root/*.{request,answer}; done
+ok "the trial is removed: $count commands"
+
+count=0
+mapfile -t mount < <(lines $PAGE "Mount the disks")
+for line in "${mount[@]}"; do operate "$line"; done
+
+for person in ann ben cy dee don xena yves; do generate_key $person; done
+mapfile -t init < <(lines $PAGE "Initialise each")
+for at in 0 2; do
+  operate "${init[at]}"
+  cp "$people"/*/*.holder.pub "$work/$name/root"
+  exits $WAITING operate "${init[at + 1]} --ca-file ca.pem" "library*" /usr/lib/softhsm/libsofthsm2.so \
+    "label of the token" vault "${PIN[@]}" "unless 443" "$name.example" "${TLS[@]}" \
+    "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
+    "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
+  [ "$(on "$name" "systemctl show --value -p SupplementaryGroups dta-hsm@$name")" = softhsm ]
+  on "$name" "systemctl show --value -p ReadWritePaths dta-hsm@$name" | grep -q -- '-/srv/hsm$'
+  for person in xena yves; do approve $person "$name" "$name-reshare-2.toml"; done
+done
+for line in "${init[@]:4:2}"; do
+  exits $WAITING operate "$line"
+  for person in ann ben cy dee don; do
+    answer $person "$name" "Take part in a reshare, which creates new shares" "$name"-reshare-2{-request.txt,.toml}
+  done
+done
+for line in "${init[@]:6}"; do
+  operate "$line"
+  [ -z "$(on "$name" "find /root /etc /var/lib -name 'dta-removed' -prune -o \( -name '*.holder' -o -name '*.share' \) -print")" ]
+done
+ok "two D-TAs have the access that their library needs, and holders with only the page: $count commands so far"
+
+mapfile -t start < <(lines $PAGE "Start the login")
 for line in "${start[@]}"; do
-  operate "${line/login start/login start --ca-file ca.pem}" "first administrator" kim
+  operate "${line/login start/login start --ca-file ca.pem}" "first administrator" kim "${TLS[@]}"
   deliver "$name"
 done
 visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log" | tail -n 1)"
-ok "two D-TAs with real holders serve a login behind nginx, and its administrator has enrolled: $count commands so far"
+ok "they serve a login service, and its administrator has enrolled: $count commands so far"
 
-mapfile -t copy < <(lines guide/start/production.md "Copy the backups")
+mapfile -t copy < <(lines $PAGE "Copy the backups")
 for line in "${copy[@]}"; do
-  operate "$line"
-  on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
+  log=$work/copy-to.log operate "$line"
+  is_copied "$name"
 done
+exits 1 grep warning: "$work/copy-to.log"
 
-mapfile -t monitor < <(lines guide/start/production.md "Monitor the machines|Connect an application")
+mapfile -t monitor < <(lines $PAGE "Monitor the machines|Connect an application")
 sed -n '/^# prometheus.yml/,/^```/ { /^```/!p }' "$source/docs/guide/operations/monitoring.md" >"$work/monitor/root/pasted"
 for line in "${monitor[@]}"; do operate "$line"; done
 all_are_up() { on monitor "curl -sS localhost:9090/api/v1/targets" | jq -e '[.data.activeTargets[].health] | length == 7 and all(. == "up")'; }
 await all_are_up >"$work/prometheus.log"
 on login dta app list | grep -q wiki
-ok "the backups leave the machines, Prometheus reads all seven processes, and an application is registered: $count commands so far"
+ok "the backups leave the machines by sshfs, Prometheus reads all seven processes, and an application is registered: $count commands so far"
 
-mapfile -t reboot < <(lines guide/start/production.md "Reboot and unlock")
+# The machine `monitor`, where no D-TA's files are, plays the recovery holders' offline machine.
+mapfile -t drills < <(lines $PAGE "Hold the drills")
+for line in "${drills[@]:0:2}"; do
+  dta=${line%%#*} offline=$work/monitor/root/offline-$dta
+  install -Dm600 -t "$offline" "$people"/{dee,don}/{*.holder,"$dta"/*.share}
+  on "$dta" "cat \$(ls /mnt/backups/$dta/*.backup | tail -n 1)" >"$offline/$dta.backup"
+  typed monitor "cd offline-$dta; dta ceremony drill --domain --backup $dta.backup --out report.json \
+    --share *dee*.share --share *don*.share --holder-key dee.holder --holder-key don.holder" >>"$work/offline.log"
+  cp "$offline/report.json" "$work/$dta/root"
+  operate "$line"
+done
+
 count=$((count + 1))
 # The reboot may end the shell before it can return.
-on east "${reboot[0]#*# }" || true
+on east "${drills[2]#*# }" || true
 exits 133 wait "$(<"$work/east.nspawn")"
-power_on east --bind "$work/east.copies:/mnt/backups" --bind "$work/east.anchor:/mnt/anchor"
+# shellcheck disable=SC2046
+power_on east $(hardware east)
+await on east mountpoint /mnt/backups
 # Prometheus evaluates its rules once a minute.
 { await firing DtaSealed || await firing DtaSealed; } >"$work/prometheus.log"
 visit kim https://login.example/
-cp -p "$home"/{ann,ben}.holder "$home"/*{ann,ben}*.share "$work/east/root"
-# The first holder's command waits for the second. Its subshell cannot count.
-count=$((count + 1))
-log=$work/ann.log operate "${reboot[1]}" "Key file*" ann.holder &
-first=$!
-await grep -q "is accepted" "$work/ann.log"
-operate "${reboot[1]}" "Key file*" ben.holder
-wait "$first"
-rm "$work"/east/root/*.{holder,share}
-on east dta status >"$work/status.log"
-ok "a reboot raises the alert, and two holders unlock the D-TA: $count commands so far"
+exits $WAITING operate "${drills[3]}"
+for person in ann ben; do answer $person east "Unlock the D-TA" east-unlock-request.txt; done
+operate "${drills[4]}"
+on east dta backup east >"$work/backup.log"
+is_copied east
+ok "the drills are recorded, a reboot raises the alert and keeps the mount, and two holders unlock the D-TA: $count commands so far"
 
-mapfile -t reshare < <(lines guide/start/production.md "Replace a holder")
-exits 4 operate "${reshare[0]}"
-approve east-reshare-2.toml
-exits 4 operate "${reshare[1]}" "at this keyboard?" n
-cp "$work"/east/root/east-reshare-2-request.txt "$home"
-at_home 'words() { dta holder inspect $1.holder.pub --json | sed -E "s/.*\"$2\":\"([^\"]*)\".*/\1/"; }
-for who in ann cy dave; do
-  dta answer east-reshare-2-request.txt --purpose reshare --plan east-reshare-2.toml --out $who.txt \
-    --fingerprint "dave=$(words dave words)" --fingerprint "xena=$(words xena approver_words)" \
-    --fingerprint "yves=$(words yves approver_words)" \
-    --holder-key $who.holder --passphrase-file passphrase $(find . -name "east-unlock-$who-*.share" -printf "--share %p")
-done'
-mv "$home"/{ann,cy,dave}.txt "$work/east/root"
-operate "${reshare[2]}"
-on east dta status | grep -qx 'holders *ann, cy, dave'
-operate "$(lines guide/start/production.md "What remains")"
-
-# Nobody has held a drill, or recorded what they keep.
-for name in east west login; do await is_content "$name" "drill|^kept: |^disk: .* share a disk"; done
+operate "$(lines $PAGE "Before you have users")"
+# Nobody has recorded what they keep.
+for name in east west login; do await is_content "$name" "^kept: |^disk: .* share a disk"; done
 visit new "$(on login dta user add new 2>>"$log")"
-((count <= MOST_COMMANDS))
-ok "Dave has replaced Ben by email, and the doctors are content: $count commands in all"
+((count == $(lines $PAGE . | wc -l) && count <= MOST_COMMANDS))
+grep -q "in $count commands" "$source/docs/$PAGE"
+ok "the doctors are content: $count commands in all"
+
+count=0
+destroy east
+provide east
+for line in "${mount[@]:0:2}"; do operate "$line"; done
+restore="$(lines guide/operations/restore.md "Restore from the folder") --remote-holders"
+log=$work/restore.log exits $WAITING operate "east$restore" "${PIN[@]}" "${TLS[@]}"
+tr -s ' \n' ' ' <"$work/restore.log" | grep -q "According to the backup.* group softhsm, and write access to /srv/hsm"
+for person in ann cy; do
+  answer $person east "Unlock the D-TA" east-unlock-request.txt
+  grep -qi restore "$people/$person/east/agreed"
+done
+operate "east$restore"
+operate "login$(lines guide/operations/restore.md "If the log is lost")"
+await is_copied east
+for name in east login; do await is_content "$name" "^kept: |^disk: .* share a disk"; done
+visit newer "$(on login dta user add newer 2>>"$log")"
+((count <= MOST_FOR_A_RESTORE))
+ok "east is lost with both its disks, and an empty machine takes its place: $count commands"
+
+provide north
+on north "editor /etc/fstab; mount -a; vendor-tool init-token --label vault; umask 077; echo 86420975 >pin" >"$work/north.log" 2>&1
+cp "$source/tests/package/setup.yml" "$people"/{ann,ben}/*.holder.pub "$work/north/root"
+# play: runs the playbook, and prints how many tasks have changed something.
+play() {
+  on north "LC_ALL=C.UTF-8 ansible-playbook --connection local --inventory localhost, setup.yml" </dev/null 2>&1 | cat >>"$work/ansible.log"
+  grep -o 'changed=[0-9]*' "$work/ansible.log" | tail -n 1
+}
+# What a run could change, whatever it reports: the files, the processes, and the backups that follow a change.
+state_of_north() {
+  on north "find /etc/dta /etc/systemd /etc/group /var/backups/dta*/*/nightly-* -type f -printf '%p %i %T@\n' | sort
+    systemctl show -p Id -p InvocationID --state running 'dta*.service' | sort; dta user list --json; dta app list --json"
+}
+[ "$(play)" = changed=1 ]
+for person in ann ben; do
+  answer $person north "Take part in a reshare, which creates new shares" north-reshare-2{-request.txt,.toml}
+done
+[ "$(play)" = changed=7 ]
+state_of_north >"$work/north.state"
+[ "$(play)" = changed=0 ]
+state_of_north | diff "$work/north.state" - >"$work/north.log"
+ok "Ansible sets up a D-TA and a login service, and its next run changes nothing"

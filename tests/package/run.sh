@@ -11,9 +11,12 @@ if [ "${1:-install}" = install ]; then
   packaging/scripts/last-release.sh
   # production.sh and year.sh drive a browser.
   packaging/scripts/clients.sh install
-  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus,procps bookworm "$work/debian" >"$work/log" ||
+  [ -e target/dta-holder.html ] || packaging/scripts/wasm.sh holder
+  # debootstrap cannot resolve the virtual packages that python3-cffi-backend provides for Ansible.
+  packages=systemd,softhsm2,openssl,curl,expect,rsync,postgresql,nginx,prometheus,procps,strace,sshfs,openssh-server
+  debootstrap --variant=minbase --include="$packages,ansible-core,python3-cffi-backend" bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
-  chroot "$work/debian" systemctl --quiet disable nginx prometheus
+  chroot "$work/debian" systemctl --quiet disable nginx prometheus ssh
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
   tests/package/tutorial.sh "$work/debian"
   tests/package/production.sh "$work/debian"

@@ -63,12 +63,9 @@ found_for_real() {
   on "$1" "softhsm2-util --init-token --free --label vault --pin 86420975 --so-pin 13579086; chown -R dta-hsm: /var/lib/dta-hsm/$1
     umask 077; echo 'a horse that counts to seven' >passphrase
     for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >"$work/people.log" 2>&1
-  mapfile -t found < <(lines guide/start/production.md "Initialise each" | grep ^east)
-  found[0]+=" --ca-file ca.pem"
-  exits 1 typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log"
-  grep -q usermod "$work/group.log"
-  on "$1" usermod -aG softhsm dta-hsm
-  exits 6 follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
+  mapfile -t found < <(lines guide/dta/install.md "Set up the machine|Hold the key ceremony")
+  exits 6 follow "$1" "${found[0]} --ca-file ca.pem" "${answers[@]}" \
+    "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
     "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
   on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   follow "$1" "${found[1]}"
@@ -86,7 +83,7 @@ deliver_machine login
 follow login "$(lines guide/start/tutorial.md "^3")"
 for dta in east west; do follow "$dta" "$(lines guide/start/tutorial.md "^4" | head -n 1)"; done
 start=$(lines guide/start/production.md "Start the login" | grep 'login start')
-follow login "${start/--behind-proxy --listen 127.0.0.1:8080/--ca-file ca.pem}" "first administrator" kim "${TLS[@]}"
+follow login "$start --ca-file ca.pem" "first administrator" kim "${TLS[@]}"
 visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log")"
 mv "$work/login/root/login.recovery-key" "$work/people"
 on login "cp login.request /phone"
@@ -151,7 +148,6 @@ for dta in east west north; do
   destroy "$dta"
   visit kim https://login.example/
   deliver_machine "$dta"
-  on "$dta" usermod -aG softhsm dta-hsm
   cp "$work/people/$dta"/* "$work/$dta/root"
   follow "$dta" "$(lines guide/operations/restore.md "Restore from the folder")" "${answers[@]}"
   follow login "$(lines guide/operations/restore.md "If the log is lost")"
