@@ -12,6 +12,7 @@ blocks() {
     inside { print FILENAME "#" heading " " number "\t" $0; next }
     /^#+ / { heading = $0; sub(/^#+ /, "", heading); number = 0 }
     FILENAME ~ /troubleshooting/ && heading != "First steps" { next } # operations.rs runs the rest.
+    FILENAME ~ /substituted-keys/ { next } # reshares/substituted_keys.rs runs those.
     /^ *```sh$/ { inside = 1; number++ }' \
     {guide,reference}/ceremonies/*.md guide/dta/install.md \
     guide/operations/restore.md reference/operations/troubleshooting.md reference/by-hand/dta.md)
