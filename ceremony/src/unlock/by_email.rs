@@ -9,7 +9,7 @@ use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::output::{self, AwaitedParty};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
 use operator_protocol::armour::ArmourError;
-use operator_protocol::operator::{AuthorityState, StatusReport};
+use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
 use operator_protocol::session::{SessionAnswerError, SessionRequest, ShareEnvelope};
 use serde_json::json;
 
@@ -20,7 +20,7 @@ use crate::change::reshare::received_files;
 /// Opens a session unless one is open, keeps its request in `request_file`, and submits the answers in the current
 /// directory. Succeeds once the D-TA is unlocked.
 pub fn unlock(socket: &OperatorSocketArgs, request_file: &Path) -> Result {
-    let request = fetch_request::open_or_join_for(socket, Some(MAX_OPEN_MINUTES))?;
+    let request = open_for_a_day(socket)?;
     write_request(request_file, &request)?;
 
     let mut not_counted = Vec::new();
@@ -78,6 +78,20 @@ pub fn waiting_error(status: &StatusReport, details: serde_json::Value) -> Error
         missing.join(", ")
     );
     output::waiting(AwaitedParty::Holders, &missing, details, message)
+}
+
+/// `dta unlock` opens a session for a few minutes, which would end before the holders have read their mail.
+fn open_for_a_day(socket: &OperatorSocketArgs) -> Result<SessionRequest> {
+    let request = fetch_request::open_or_join_for(socket, Some(MAX_OPEN_MINUTES))?;
+    let session = &request.session.session;
+    let seconds = (session.expires.unix_seconds()).saturating_sub(session.created.unix_seconds());
+    let lifetime = u16::try_from(seconds.div_ceil(60)).unwrap_or(u16::MAX);
+    if lifetime >= MAX_OPEN_MINUTES {
+        return Ok(request);
+    }
+
+    let minutes = Some(MAX_OPEN_MINUTES - lifetime);
+    fetch_request::complete_request(socket, socket.call(OperatorOp::SessionExtend { minutes })?)
 }
 
 fn has_answered(status: &StatusReport, holder: &str) -> bool {
