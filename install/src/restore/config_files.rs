@@ -153,7 +153,15 @@ pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites:
         }
 
         let usual = standard.iter().find(|(file, _)| *file == path);
-        let lines = unusual_lines(&content, usual.map_or("", |(_, text)| text));
+        let usual_text = usual.map_or("", |(_, text)| text);
+        let text = String::from_utf8_lossy(&content);
+        let mut lines = unusual_lines(&text, usual_text);
+        if ending == Some("toml") {
+            // A removed line changes a setting too, to its default.
+            let missing = missing_keys(&text, usual_text).into_iter();
+            lines.extend(missing.map(|key| format!("(lacks {key})")));
+        }
+
         if is_program || usual.is_none() || !lines.is_empty() {
             terminal_io::print_line(&format!("  {} ({access})", path.display()));
         }
@@ -171,17 +179,36 @@ pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites:
 }
 
 /// The lines that are neither comments nor in the `usual` text, made safe for a terminal.
-fn unusual_lines(content: &[u8], usual: &str) -> Vec<String> {
+fn unusual_lines(text: &str, usual: &str) -> Vec<String> {
+    let usual = significant_lines(usual);
+    let mut lines = significant_lines(text);
+    lines.retain(|line| !usual.contains(line));
+    lines.into_iter().map(escape).collect()
+}
+
+/// The keys that the `usual` text sets, and `text` does not.
+fn missing_keys<'a>(text: &str, usual: &'a str) -> Vec<&'a str> {
+    let found = Vec::from_iter(significant_lines(text).into_iter().map(key_of));
+    let usual = significant_lines(usual).into_iter().map(key_of);
+    usual.filter(|key| !found.contains(key)).collect()
+}
+
+/// The lines that are neither empty nor comments.
+fn significant_lines(text: &str) -> Vec<&str> {
     let mut lines = Vec::new();
-    for line in String::from_utf8_lossy(content).lines().map(str::trim) {
+    for line in text.lines().map(str::trim) {
         // Some parsers take a carriage return for the end of a comment.
         let is_comment =
             line.starts_with('#') && !line.starts_with("#!") && !line.contains(char::is_control);
-        if !line.is_empty() && !is_comment && !usual.lines().any(|known| known == line) {
-            lines.push(escape(line));
+        if !line.is_empty() && !is_comment {
+            lines.push(line);
         }
     }
     lines
+}
+
+fn key_of(line: &str) -> &str {
+    line.split_once('=').map_or(line, |(key, _)| key.trim_end())
 }
 
 fn escape(text: &str) -> String {
@@ -194,6 +221,20 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_is_shown_if_it_is_added_changed_or_removed() {
+        let usual = "# A comment.\nstate_dir = \"/state\"\nanchor_dir = \"/anchor\"\n";
+        let shown = |old, new| unusual_lines(&usual.replace(old, new), usual);
+        let missing = |old, new| missing_keys(&usual.replace(old, new), usual);
+
+        assert!(shown("A comment", "Another comment").is_empty());
+        assert_eq!(shown("# A comment.", "module = 1"), ["module = 1"]);
+        assert_eq!(shown("A comment.", "\rmodule = 1"), ["# \\rmodule = 1"]);
+        assert_eq!(shown("/anchor", "/tmp"), ["anchor_dir = \"/tmp\""]);
+        assert!(missing("/anchor", "/tmp").is_empty());
+        assert_eq!(missing("anchor_dir", "# anchor_dir"), ["anchor_dir"]);
+    }
 
     #[test]
     fn no_copy_lets_anybody_but_root_write_what_is_obeyed() {
