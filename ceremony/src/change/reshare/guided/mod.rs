@@ -47,7 +47,7 @@ type OpenReshare = ChangeInProgress<ReshareProgress>;
 ///
 /// It starts from the current holders, threshold, recovery quorum and approvers. Run it again in the same directory until
 /// it is done; you need not repeat the flags. Each run takes the approvals and answers that it finds there, and says who
-/// has to do what next. While it waits for people, it exits with code 4. The old shares stay valid until you confirm the
+/// has to do what next. While it waits for people, it exits with code 6. The old shares stay valid until you confirm the
 /// last step. That step needs a working off-site backup, and destroys the old seal key once the new backup is there.
 #[derive(Debug, clap::Args)]
 #[command(
