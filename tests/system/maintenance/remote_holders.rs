@@ -3,6 +3,7 @@
 
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
+use operator_protocol::session::SessionRequest;
 
 use super::*;
 use crate::common::fingerprints::{entry_for, fingerprint_flags};
@@ -91,6 +92,7 @@ fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, S
     assert_output_contains(&first.stdout, "libsofthsm2.so");
     assert!(!first.stdout.contains("operator_socket"), "{first:?}");
     assert!(!first.stdout.contains("sign_key"), "{first:?}");
+    assert!(!first.stdout.contains("(lacks"), "{first:?}");
     first.failed(WAITING);
     east.start();
     (east, restore.to_owned())
@@ -192,8 +194,17 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         fs::rename(saved.checkpoint_file.unwrap(), seen).unwrap();
         shown
     };
-    east.sh("dta lock").ok();
+    east.sh("dta lock; dta session open --minutes 10").ok();
     assert_eq!(awaited(&east, &init), "holders [ann,ben]");
+
+    // The holders get a day, although somebody has opened a shorter session.
+    let request = fs::read(east.root.join("east-unlock-request.txt")).unwrap();
+    let request = SessionRequest::from_armour(&request).unwrap();
+    let session = request.session.session;
+    assert_eq!(
+        session.expires.unix_seconds() - session.created.unix_seconds(),
+        24 * 60 * 60
+    );
     assert!(!unlock(&east, "ann", &shares[0]).contains("RESTORED"));
     unlock(&east, "ben", &shares[1]);
     east.sh(&format!("{INIT}; dta backup --root .")).ok();
@@ -273,6 +284,21 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
             .failed(6),
         NOT_YET,
     );
+
+    let mut spare = world.machine("spare", "spare");
+    spare
+        .sh("dta setup spare --root . --public-authority localhost:8444 --softhsm --self-signed")
+        .ok();
+    spare.servers = vec![scenarios::serve(&spare, "hsm")];
+    let socket = "--hsm-socket $(realpath ../spare/run/dta/spare/hsm.sock)";
+    east.sh(&format!("dta hsm plan --add {socket} >../add.toml"))
+        .ok();
+    assert_output_contains(
+        east.sh(&format!("dta hsm add ../add.toml --open {socket}"))
+            .failed(6),
+        NOT_YET,
+    );
+
     assert_output_contains(
         east.sh("cd ../home; dta init east --root ../east")
             .failed(6),

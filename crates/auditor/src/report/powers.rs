@@ -121,7 +121,11 @@ impl Handover {
     fn record_event(&mut self, index: u64, event: &AuditEvent, powers: &LoggedPowers) {
         let mut holders = powers.holders.iter().flat_map(|set| &set.people);
         let is_temporary = holders.any(|person| person.name == TEMPORARY_HOLDER);
-        self.has_begun |= is_temporary;
+        if is_temporary {
+            // A restore of an early backup, onto a copy of the HSM, brings that holder back.
+            self.has_begun = true;
+            self.ended_at = None;
+        }
         if !self.has_begun || self.ended_at.is_some() {
             return;
         }
@@ -154,8 +158,8 @@ impl Handover {
             ),
         };
         Some(format!(
-            "The operator initialised this D-TA alone, with a temporary holder {end}. {customers} Ask the holders \
-             whether their shares have passed an unlock or a drill, and check the HSM yourself."
+            "The operator initialised this D-TA alone, with a temporary holder {end}. {customers} Check this log \
+             against the holders' checkpoint files, have their shares pass a drill, and inspect the HSM yourself."
         ))
     }
 }

@@ -234,3 +234,43 @@ fn a_replaced_recovery_quorum_keeps_its_power_over_earlier_backups() {
     assert_eq!(caveat_after(1), "null");
     assert!(caveat_after(2).contains("can still decrypt the backups"));
 }
+
+#[test]
+fn the_holders_caveat_names_each_customer_of_the_temporary_holders_time() {
+    let with_holders = |name, epoch, people: &[&str]| {
+        let powers = json!({ "holders": quorum(epoch, people) });
+        (1, entry(name, epoch, powers))
+    };
+    let added = |customer| {
+        let fields = json!({ "event": "customer-added", "customer": customer, "generation": 1 });
+        (1, fields)
+    };
+    let destroyed = |reason| {
+        let fields =
+            json!({ "event": "seal-key-destroyed", "hsm": "a1", "key": "k", "reason": reason });
+        (1, fields)
+    };
+    let events = [
+        with_holders("ceremony-init", 1, &["temporary-init-holder"]),
+        added("first"),
+        with_holders("reshared", 2, &["ann", "ben"]),
+        destroyed("uncommitted"),
+        added("second"),
+        destroyed("superseded"),
+        added("third"),
+        with_holders("restored", 1, &["temporary-init-holder"]),
+    ];
+
+    for (count, expected) in [
+        (1, "NOT VOID yet. No customer was added before that."),
+        (2, "who were ADDED BEFORE that: first."),
+        (5, "NOT VOID yet."),
+        (7, "void since entry 5."),
+        (7, "who were ADDED BEFORE that: first, second."),
+        (8, "NOT VOID yet."),
+    ] {
+        let caveat = to_json(&table_of(&events[..count]))["holders"]["caveat"].to_string();
+        assert!(caveat.contains(expected), "{count}: {caveat}");
+    }
+    assert!(to_json(&table_of(&[initial_ceremony()]))["holders"]["caveat"].is_null());
+}
