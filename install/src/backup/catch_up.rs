@@ -4,6 +4,7 @@
 //! operator has replaced by hand, and the change of a command that was killed or may not write to the folder.
 
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::Command;
 
 use base::Result;
@@ -19,7 +20,8 @@ use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
 use super::{
-    BackupScope, add_set, create, find_instance_with_folder, is_current, off_site, program_flaw,
+    BackupScope, BackupSet, add_set, create, find_instance_with_folder, is_current, off_site,
+    program_flaw,
 };
 use crate::restore::is_restore_using_folder;
 
@@ -34,11 +36,10 @@ pub(super) fn after_command() {
     };
 
     let live = LiveStateSummary::query(&instance, InstanceKind::Dta);
-    let is_due = match live.freshness(
-        BackupStampFile::LastBackup,
-        &instance.backup_folder(InstanceKind::Dta),
-    ) {
-        BackupFreshness::Current => false,
+    let folder = instance.backup_folder(InstanceKind::Dta);
+    let is_due = match live.freshness(BackupStampFile::LastBackup, &folder) {
+        // This change may undo one whose backup has failed. A restore takes the newest state, even without a stamp.
+        BackupFreshness::Current => is_changed && has_unstamped_backup(&folder),
         BackupFreshness::Outdated => is_changed || !live.is_sealed,
         BackupFreshness::Unknown => is_changed,
     };
@@ -62,6 +63,11 @@ pub(super) fn after_command() {
             &format!("dta backup {}{}", instance.name, instance.root_flag()),
         );
     }
+}
+
+fn has_unstamped_backup(folder: &Path) -> bool {
+    let newest = BackupSet::list(folder).unwrap_or_default().pop();
+    newest > BackupSet::from_stamp(BackupStampFile::LastBackup, folder)
 }
 
 /// Whether a command may add to a D-TA's backup folder.

@@ -98,6 +98,24 @@ fn a_change_that_is_killed_while_it_extends_the_log_leaves_a_log_that_verifies()
 }
 
 #[test]
+fn a_change_that_undoes_one_with_an_unfinished_backup_is_backed_up() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    east.sh(ADD_CUSTOMER).ok();
+
+    // The suspension's backup stops after the state, and before the log and the stamp.
+    east.sh(&format!(
+        "cp -a {FOLDER} before; dta customer suspend acme
+         rm -r {FOLDER}/log; cp -a before/log before/last-backup {FOLDER}"
+    ))
+    .ok();
+    let check = format!("dta restore {FOLDER} --check");
+    assert_output_contains(east.sh(&check).failed(4), "does not verify");
+
+    east.sh(&format!("dta customer resume acme; {check}")).ok();
+}
+
+#[test]
 fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_everything() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {
