@@ -39,7 +39,7 @@ pub use guided::{
     CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, JoinAndWaitArgs, accept, initialise,
     join, run_login, untracked_old_customers,
 };
-pub use hsm_library::{is_library_probe, serve_library_probe};
+pub use hsm_library::{Denial, is_library_probe, parse_denials, serve_library_probe};
 pub use ping::{PingArgs, ping};
 pub use reclaim::{HsmReclaimArgs, reclaim};
 pub use remove::{RemovalRecord, RemoveArgs, remove};

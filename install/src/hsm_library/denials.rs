@@ -25,9 +25,10 @@ const READ: u32 = 0o4;
 const WRITE: u32 = 0o2;
 const SEARCH: u32 = 0o1;
 
+/// A file that an HSM's library could not read or write.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Denial {
-    path: PathBuf,
+pub struct Denial {
+    pub path: PathBuf,
     pub(super) is_write: bool,
     /// Whether the file system was read-only, as the sandbox makes most. Otherwise the file's permissions refused.
     is_read_only: bool,
@@ -51,8 +52,9 @@ impl fmt::Display for Denial {
     }
 }
 
-/// Reads what [`STRACE`] has written.
-pub(super) fn parse(trace: &str) -> Vec<Denial> {
+/// Reads what strace has written. The traced library can write to that file too.
+#[must_use]
+pub fn parse(trace: &str) -> Vec<Denial> {
     let mut denials = Vec::new();
     for denial in trace.lines().filter_map(parse_line) {
         if !denials.contains(&denial) {

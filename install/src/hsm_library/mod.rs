@@ -19,6 +19,7 @@ use hsm::HsmError;
 
 pub(crate) use self::access::{LibraryAccess, RecordedAccess};
 use self::denials::ServiceIdentity;
+pub use self::denials::{Denial, parse as parse_denials};
 use self::probe::{LibraryProbe, ProbeReport};
 pub use self::probe::{is_library_probe, serve_library_probe};
 use crate::steps::is_in_containers;
