@@ -245,19 +245,19 @@ fn is_temporary(path: &Path) -> bool {
 pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
     let instance = &service.instance;
     let mut files = BTreeSet::from([service.file.clone(), instance.etc("hsm.env")]);
-    for name in [instance.name.as_str(), ""] {
-        let drop_ins = entries(&instance.root.join(hsm_drop_ins(name))).unwrap_or_default();
-        files.extend(
-            drop_ins
-                .into_iter()
-                .filter(|it| file_name(it).ends_with(".conf")),
-        );
-    }
-
     files.extend(added_files(instance, |_| {}).unwrap_or_default());
     files.extend(paths_in_env_file(&instance.etc("hsm.env")));
-
     files.retain(|file| file.is_file());
+
+    for name in [instance.name.as_str(), ""] {
+        let directory = instance.root.join(hsm_drop_ins(name));
+        let is_drop_in = |file: &PathBuf| file_name(file).ends_with(".conf") && file.is_file();
+        match entries(&directory) {
+            Ok(listed) => files.extend(listed.into_iter().filter(is_drop_in)),
+            // No backup has what it cannot list, so the operator must keep all of it.
+            Err(_) => files.extend([directory]),
+        }
+    }
     files
 }
 
