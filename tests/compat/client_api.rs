@@ -3,7 +3,7 @@
 //!
 //! The functions without `#[test]` are only compiled.
 
-#![allow(dead_code)]
+#![allow(dead_code, clippy::print_stderr)]
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -74,6 +74,7 @@ pub(crate) struct HolderPageTurn {
 }
 
 /// A request that has passed all of this holder's checks.
+#[allow(clippy::large_enum_variant)] // Only one exists at a time.
 enum VerifiedHolderRequest<'a> {
     Share(AnswerableSession<'a>),
     Reshare(ReshareRole<'a>),

@@ -252,7 +252,7 @@ mod tests {
         let denied = denial(call, &tokens.join("one/lock"), "EROFS");
         assert_eq!(
             service(&[gid]).needed_access(&[denied]).writable,
-            [tokens.clone()]
+            [tokens.as_path()]
         );
 
         for (path, error) in [
