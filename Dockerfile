@@ -5,7 +5,7 @@
 # The image contains no PKCS#11 library. For the role `hsm`, mount the vendor's library or add it to an
 # image built FROM this one. Configuration, PIN file and state are mounted, never copied in.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The image has the C compiler that aws-lc, blst and SQLite need; nothing else is installed.
 WORKDIR /src
 COPY . .

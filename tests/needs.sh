@@ -35,7 +35,7 @@ needs "Valgrind" 'valgrind --version' \
   constant_time::
 
 # tests/instructions.toml has the counts of this compiler's code.
-needs "Valgrind, and Rust 1.95" 'valgrind --version && [[ $(rustc --version) == "rustc 1.95."* ]]' \
+needs "Valgrind, and Rust 1.100" 'valgrind --version && [[ $(rustc --version) == "rustc 1.100."* ]]' \
   _more_instructions_than_recorded
 
 needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/softhsm/libsofthsm2.so' \

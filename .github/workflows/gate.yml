@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 120
     # The gate is written for Debian 12, and installs Debian's packages as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests leave processes for init to collect, lock memory, and trace their own processes. They keep their files in
       # /dev/shm if more than 4 GB are free there and programs can run from it.
       # The last line is for the tests that mount a small disk, or make a network with its own /proc. The kernel mounts no
@@ -67,7 +67,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 120
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # `make test-slow` leaves out the tests that need further rights, and counts them.
       options: --init --tmpfs /dev/shm:rw,exec,size=5g --ulimit memlock=-1 --cap-add IPC_LOCK --cap-add SYS_PTRACE
     steps:
@@ -87,7 +87,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 45
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:

@@ -214,7 +214,7 @@ provide() {
 }
 
 has "for_$task" || { echo "usage: $0 [basic-tests|slow-tests|tests|long-tests|repetitions|bare|arm64|bench|book|package|dist|program NAME]" >&2; exit 2; }
-has cargo || refuse "cargo was not found; this project builds with Rust 1.95 or newer" \
+has cargo || refuse "cargo was not found; this project builds with Rust 1.100 or newer" \
   "install Rust from https://rustup.rs and open a new shell"
 provide "for_$task"
 case $task in tests | long-tests) provide servers ;; esac
