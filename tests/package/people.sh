@@ -38,13 +38,10 @@ generate_key() {
   submit "Your name" "$1" "Your new passphrase" "$PASSPHRASE" "The new passphrase again" "$PASSPHRASE"
   save "your key file" "$home"
   submit "The key file that you have saved" "$saved" "Your new passphrase, once more" "$PASSPHRASE"
-  save "your public file" "$home"
-
-  begin "Check my share"
-  submit "Your key file" "$home/$1.holder" "Your passphrase" "$PASSPHRASE"
   for role in "as a holder" "as an approver"; do
     jq -r --arg role "$role" '.Ok.text | split($role)[1] | [scan("\\S+")][:6] | join(" ")' <<<"$shown" >"$people/The fingerprint of $1 $role"
   done
+  save "your public file" "$home"
 }
 
 # approve PERSON MACHINE PLAN: the approval arrives in the operator's directory.

@@ -34,7 +34,7 @@
     - name: Start the login service, and describe what it serves
       ansible.builtin.command: dta {{ item }} --json
       loop:
-        - login start north.txt --single-dta --admin kim --yes
+        - login start north.txt --single-dta --admin kim --keep-invitation --yes
         - user set kim --email kim@example.com
       register: result
       changed_when: (result.stdout | from_json).changed
