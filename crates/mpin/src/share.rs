@@ -77,22 +77,40 @@ macro_rules! share {
 
 share!(
     /// `s * A`, a point of G1: one D-TA's share of a device's secret, or the sum of several.
-    ClientShare, G1, 48,
-    encode_g1, decode_g1, g1_to_compressed, g1_add, g1_is_identity
+    ClientShare,
+    G1,
+    48,
+    encode_g1,
+    decode_g1,
+    g1_to_compressed,
+    g1_add,
+    g1_is_identity
 );
 
 share!(
     /// `s * A_T`, a point of G1: one D-TA's permit for one identity and one day, or the sum of
     /// several.
-    TimePermit, G1, 48,
-    encode_g1, decode_g1, g1_to_compressed, g1_add, g1_is_identity
+    TimePermit,
+    G1,
+    48,
+    encode_g1,
+    decode_g1,
+    g1_to_compressed,
+    g1_add,
+    g1_is_identity
 );
 
 share!(
     /// `s * Q`, a point of G2: one D-TA's share of the M-Pin server's secret, or the sum of
     /// several.
-    ServerShare, G2, 96,
-    encode_g2, decode_g2, g2_to_compressed, g2_add, g2_is_identity
+    ServerShare,
+    G2,
+    96,
+    encode_g2,
+    decode_g2,
+    g2_to_compressed,
+    g2_add,
+    g2_is_identity
 );
 
 impl<C: Curve> ClientShare<C> {

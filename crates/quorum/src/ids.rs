@@ -214,23 +214,33 @@ macro_rules! hex_id {
 hex_id!(
     /// Identifies one split, and is fresh for each ceremony that creates shares. The id of an unlock set after genesis is
     /// [`crate::Manifest::pinning_set_id`]. Every other id is random.
-    SetId, 16, "a set id"
+    SetId,
+    16,
+    "a set id"
 );
 hex_id!(
     /// SHA-256 of a manifest, see [`crate::Manifest::hash`].
-    ManifestHash, 32, "a manifest hash"
+    ManifestHash,
+    32,
+    "a manifest hash"
 );
 hex_id!(
     /// The permanent id of a D-TA: the hash of its genesis manifest.
-    AuthorityId, 32, "an authority id"
+    AuthorityId,
+    32,
+    "an authority id"
 );
 hex_id!(
     /// SHA-256 of an admin record, see [`crate::AdminRecord::hash`].
-    AdminHash, 32, "the hash of an admin record"
+    AdminHash,
+    32,
+    "the hash of an admin record"
 );
 hex_id!(
     /// Shows whether a `k_hsm` is the right one, without revealing anything about it. Computed by `state`.
-    CheckValue, 32, "a check value"
+    CheckValue,
+    32,
+    "a check value"
 );
 
 impl SetId {

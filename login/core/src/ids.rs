@@ -31,31 +31,38 @@ macro_rules! id {
 
 id!(
     /// Random and permanent: the `sub`.
-    UserId, 16
+    UserId,
+    16
 );
 id!(
     /// `SHA-256(mpin_id || public key)`: the identity that the D-TAs know.
-    DeviceId, 32
+    DeviceId,
+    32
 );
 id!(
     /// The `sid`. Unlike the cookie, it stays the same when the same device logs in again.
-    SessionId, 16
+    SessionId,
+    16
 );
 id!(
     /// One master key from each D-TA, by the sum of their commitments. A group's key, by its commitment.
-    MasterId, 16
+    MasterId,
+    16
 );
 id!(
     /// A mail in the outbox.
-    OutboxEmailId, 16
+    OutboxEmailId,
+    16
 );
 id!(
     /// A random part of the page's path. A browser has nothing cached under a path that nobody could guess.
-    PageEpoch, 8
+    PageEpoch,
+    8
 );
 id!(
     /// A time in which the database has lost no commit. A restart, a fail-over and a restore each begin a new one.
-    DatabaseEra, 8
+    DatabaseEra,
+    8
 );
 
 impl From<Identity> for DeviceId {

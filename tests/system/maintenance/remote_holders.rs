@@ -140,7 +140,10 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         let mut task = handover_task(&world, &east, name);
         task.confirmed_fingerprints
             .extend(everybody.iter().flatten().map(entry_for));
-        assert_output_contains(task.read(page).unwrap().text, "FIRST CEREMONY");
+        let shown = task.read(page).unwrap().text;
+        assert_output_contains(&shown, "FIRST CEREMONY");
+        assert_output_contains(&shown, "yours only when it has a customer");
+        assert!(!shown.contains("NOT NEW"), "{shown}");
         let saved = task.answer(page).unwrap();
         send(&saved, &east);
         shares.extend(saved.new_shares);
@@ -348,7 +351,7 @@ fn a_holder_refuses_a_handover_after_which_the_operator_keeps_a_power() {
     );
 
     // Other people can be named after a cancellation.
-    east.sh("dta reshare --cancel").ok();
+    assert_output_contains(east.sh("dta reshare --cancel").ok(), "run `dta init NAME`");
     assert_eq!(
         awaited(
             &east,
@@ -377,6 +380,21 @@ fn a_holder_refuses_a_handover_after_which_the_operator_keeps_a_power() {
         take_share(&west, "ann", "").failed(4),
         "more than one temporary holder and one HSM",
     );
+}
+
+#[test]
+fn a_holder_is_told_if_the_operator_has_put_another_holder_first() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    east.sh("mkdir ../home; dta holder new ann --dir ../home --passphrase-file ../pass")
+        .ok();
+    east.sh("dta reshare --remove east --add ../home/ann.holder.pub")
+        .failed(WAITING);
+
+    let page = &mut NativePageDriver::default();
+    let shown = handover_task(&world, &east, "ann").read(page).unwrap().text;
+    assert_output_contains(&shown, "This D-TA is NOT NEW");
+    assert!(!shown.contains("FIRST CEREMONY"), "{shown}");
 }
 
 #[test]

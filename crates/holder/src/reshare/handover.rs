@@ -11,7 +11,11 @@ use super::ProposedReshare;
 use crate::ReviewLine;
 
 const NOTICE: &str = "FIRST CEREMONY: the operator has set this D-TA up alone, and now hands it over. Write down its \
-    authority id. You know that it is yours only when your share has passed an unlock or a drill.";
+    authority id. You know that it is yours only when it has a customer, and your share has then passed a drill.";
+
+/// An operator who has put holders of their own first can name one "FIRST CEREMONY", but cannot remove this.
+pub(super) const NOT_NEW_NOTICE: &str = "This D-TA is NOT NEW: it has holders already. If you were told that it is new, \
+    cancel, and call the other holders.";
 
 impl ProposedReshare<'_> {
     pub(super) fn is_handover(self) -> bool {

@@ -18,6 +18,7 @@ use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::session::SessionPurpose;
 use quorum::{Holder, SetKind, ShareHeader, Timestamp};
 
+use super::handover::NOT_NEW_NOTICE;
 use super::{ReviewedReshare, decrypt_new_share, privilege_changes};
 use crate::key_fingerprint::{ClaimedKeyOwner, ConfirmedKeyOwner};
 use crate::keys::HolderSecrets;
@@ -342,6 +343,9 @@ impl ReshareRole<'_> {
             lines.push(ReviewLine::note(
                 "You also hold a current share. You have not presented it, so this answer does not give your consent to the reshare.",
             ));
+        }
+        if self.old_share.is_none() && !self.proposed.is_handover() {
+            lines.push(ReviewLine::note(NOT_NEW_NOTICE));
         }
 
         for (kind, slot) in &self.new_slots {

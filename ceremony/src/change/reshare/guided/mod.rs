@@ -25,6 +25,7 @@ use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::change::reshare::ReshareTranscript;
 use operator_protocol::operator::{OperatorOp, ReshareProgress, StatusReport};
 use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 use serde_json::json;
 use wire::ProblemType;
@@ -477,6 +478,14 @@ impl GuidedReshare {
         print_wrapped("", &outcome);
         if let Some(plan) = plan {
             print_wrapped("", &format!("Its plan is now {}.", plan.display()));
+        }
+
+        // Another `dta reshare` would start from the temporary holder, and so keep that holder.
+        if temporary_holder::is_in(chain.current()) {
+            print_wrapped(
+                "Next: ",
+                "run `dta init NAME` in this directory, and name the people again.",
+            );
         }
         Ok(())
     }
