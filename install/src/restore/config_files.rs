@@ -155,7 +155,7 @@ pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites:
         let usual = standard.iter().find(|(file, _)| *file == path);
         let usual_text = usual.map_or("", |(_, text)| text);
         let text = String::from_utf8_lossy(&content);
-        let mut lines = unusual_lines(&text, usual_text);
+        let mut lines = unusual_lines(&text, usual_text, is_program);
         if ending == Some("toml") {
             // A removed line changes a setting too, to its default.
             let missing = missing_keys(&text, usual_text).into_iter();
@@ -179,10 +179,14 @@ pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites:
 }
 
 /// The lines that are neither comments nor in the `usual` text, made safe for a terminal.
-fn unusual_lines(text: &str, usual: &str) -> Vec<String> {
+fn unusual_lines(text: &str, usual: &str, is_program: bool) -> Vec<String> {
     let usual = significant_lines(usual);
-    let mut lines = significant_lines(text);
-    lines.retain(|line| !usual.contains(line));
+    let mut lines = match is_program {
+        // Only its interpreter knows what a comment is. A shell runs `#;command` after a line that ends in a backslash.
+        true => Vec::from_iter(text.lines()),
+        false => significant_lines(text),
+    };
+    lines.retain(|line| !line.is_empty() && !usual.contains(line));
     lines.into_iter().map(escape).collect()
 }
 
@@ -196,7 +200,9 @@ fn missing_keys<'a>(text: &str, usual: &'a str) -> Vec<&'a str> {
 /// The lines that are neither empty nor comments.
 fn significant_lines(text: &str) -> Vec<&str> {
     let mut lines = Vec::new();
-    for line in text.lines().map(str::trim) {
+    for line in text.lines() {
+        // To a parser, any other space is a part of a word.
+        let line = line.trim_matches([' ', '\t']);
         // Some parsers take a carriage return for the end of a comment.
         let is_comment =
             line.starts_with('#') && !line.starts_with("#!") && !line.contains(char::is_control);
@@ -225,7 +231,7 @@ mod tests {
     #[test]
     fn a_setting_is_shown_if_it_is_added_changed_or_removed() {
         let usual = "# A comment.\nstate_dir = \"/state\"\nanchor_dir = \"/anchor\"\n";
-        let shown = |old, new| unusual_lines(&usual.replace(old, new), usual);
+        let shown = |old, new| unusual_lines(&usual.replace(old, new), usual, false);
         let missing = |old, new| missing_keys(&usual.replace(old, new), usual);
 
         assert!(shown("A comment", "Another comment").is_empty());
@@ -234,6 +240,22 @@ mod tests {
         assert_eq!(shown("/anchor", "/tmp"), ["anchor_dir = \"/tmp\""]);
         assert!(missing("/anchor", "/tmp").is_empty());
         assert_eq!(missing("anchor_dir", "# anchor_dir"), ["anchor_dir"]);
+    }
+
+    #[test]
+    fn no_command_passes_for_a_comment() {
+        assert_eq!(
+            unusual_lines("true\\\n#;command\n\n", "", true),
+            ["true\\", "#;command"]
+        );
+        assert_eq!(
+            unusual_lines(
+                "\u{a0}#;command\n\u{c}#;command\n\t# A comment.\r\n",
+                "",
+                false
+            ),
+            ["\u{a0}#;command", "\\u{c}#;command"]
+        );
     }
 
     #[test]

@@ -69,7 +69,11 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
     }
 
     let configuration = match configuration {
-        Some(configuration) => configuration,
+        // Whoever can write to the folder could give an old backup today's date. The state's own date is signed.
+        Some(mut configuration) => {
+            configuration.made = backup.created().unix_seconds();
+            configuration
+        }
         None => {
             let name = find_instance_name(&args.instance, &backup, &key, args.check)?;
             ConfigBackup::without_files(name, backup.created().unix_seconds(), Hex(backup.sha256()))

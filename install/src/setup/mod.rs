@@ -117,8 +117,8 @@ pub(crate) fn standard_files(instance: &Instance) -> Vec<(PathBuf, String)> {
         pin: None,
         certificate: None,
     };
-    let anchor = instance.default_anchor_dir();
-    config_files(instance, &inputs, &anchor, &MonitorArgs::default())
+    // No anchor is standard. With the default in place of a second disk, a restore would accept a truncated log.
+    config_files(instance, &inputs, Path::new(""), &MonitorArgs::default())
 }
 
 /// Every non-secret file, with its text.

@@ -90,6 +90,7 @@ fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, S
 
     // The operator reads what is particular to this D-TA, and nothing that every D-TA has.
     assert_output_contains(&first.stdout, "libsofthsm2.so");
+    assert_output_contains(&first.stdout, "anchor_dir = ");
     assert!(!first.stdout.contains("operator_socket"), "{first:?}");
     assert!(!first.stdout.contains("sign_key"), "{first:?}");
     assert!(!first.stdout.contains("(lacks"), "{first:?}");
@@ -422,6 +423,19 @@ fn customers_wait_until_the_temporary_seal_key_is_destroyed() {
     east.sh("rm etc/dta/east/copy-backup").ok();
     assert_output_contains(east.sh(INIT).ok(), "the temporary share is void");
     east.sh(ADD_CUSTOMER).ok();
+}
+
+#[test]
+fn a_restore_shows_the_signed_date_of_a_backup() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    let check = "dta restore ../copy --root . --check --without-hsm --json";
+    east.sh("cp -a var/backups/dta/east ../copy").ok();
+    let made = json(east.sh(check))["made"].clone();
+
+    east.sh(r#"sed -i 's/"made": [0-9]*/"made": 4000000000/' ../copy/*.config; grep -q 4000000000 ../copy/*.config"#)
+        .ok();
+    assert_eq!(json(east.sh(check))["made"], made);
 }
 
 #[test]
