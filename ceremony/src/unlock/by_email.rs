@@ -8,14 +8,14 @@ use base::{Error, Result};
 use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::output::{self, AwaitedParty};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
-use operator_protocol::armour::ArmourError;
+use operator_protocol::armour::ArmourKind;
 use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
 use operator_protocol::session::{SessionAnswerError, SessionRequest, ShareEnvelope};
 use serde_json::json;
 
 use super::fetch_request;
 use crate::change::driver::MAX_OPEN_MINUTES;
-use crate::change::reshare::received_files;
+use crate::change::reshare::{has_no_block, received_files, unreadable_answers};
 
 /// Opens a session unless one is open, keeps its request in `request_file`, and submits the answers in the current
 /// directory. Succeeds once the D-TA is unlocked.
@@ -23,15 +23,10 @@ pub fn unlock(socket: &OperatorSocketArgs, request_file: &Path) -> Result {
     let request = open_for_a_day(socket)?;
     write_request(request_file, &request)?;
 
-    let mut not_counted = Vec::new();
+    let mut not_counted = unreadable_answers(ArmourKind::SessionAnswer, &request.session.session)?;
     for (file, text) in received_files()? {
         let why = match ShareEnvelope::from_armour(&text) {
-            Err(SessionAnswerError::Armour(
-                ArmourError::NoBegin(_)
-                | ArmourError::OtherKind { .. }
-                | ArmourError::NotText(_)
-                | ArmourError::TooLong(_),
-            )) => continue,
+            Err(SessionAnswerError::Armour(error)) if has_no_block(&error) => continue,
             Err(error) => error_chain(&error),
             Ok(answer) if answer.session != request.session.session.session => {
                 "it answers an earlier request, or that of another D-TA".to_owned()

@@ -232,6 +232,11 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         assert_output_contains(&shown, part);
     }
     assert_eq!(awaited(&east, &remote), "holders [ben]");
+    assert_output_contains(
+        east.sh(&format!("echo %PDF-1.7 >ben.pdf; {remote}"))
+            .failed(WAITING),
+        "not counted: ben.pdf: ",
+    );
 
     // A script has compared no fingerprint. A person at a terminal has.
     let answer = format!(

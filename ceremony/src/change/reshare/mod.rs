@@ -19,7 +19,7 @@ pub(crate) mod testing;
 mod tests;
 mod verify;
 
-pub(crate) use guided::received_files;
 pub use guided::{GuidedReshareArgs, Handover, run_guided};
+pub(crate) use guided::{has_no_block, received_files, unreadable_answers};
 pub use holder::reshare::{NewShareMismatch, ReviewedReshare, decrypt_new_share, review_proposal};
 pub use verify::{ReshareDocuments, verify_reshare};

@@ -11,7 +11,7 @@ use base::{ExitKind, Result, files};
 use cli_support::instance_files::entries;
 use cli_support::operator_client::OperatorSocketArgs;
 use operator_protocol::approval::SignedApproval;
-use operator_protocol::armour::{ArmourError, MAX_ARMOUR_LEN};
+use operator_protocol::armour::{ArmourError, ArmourKind, MAX_ARMOUR_LEN};
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareAnswerError, ReshareTranscript};
 use operator_protocol::plan::CeremonyPlan;
@@ -62,7 +62,7 @@ pub(super) fn submit_answers(
     socket: &OperatorSocketArgs,
     request: &ManifestChangeRequest,
 ) -> Result<Vec<String>> {
-    let mut refused = unreadable_answers(&request.session.session)?;
+    let mut refused = unreadable_answers(ArmourKind::ReshareAnswer, &request.session.session)?;
     for (file, answer) in read_answers()? {
         let name = file.display();
         match answer {
@@ -114,8 +114,8 @@ fn read_answers() -> Result<Vec<(PathBuf, Result<ReshareAnswer, ReshareAnswerErr
     Ok(answers)
 }
 
-/// Whether a text has nothing that could be the block of an answer to a reshare.
-fn has_no_block(error: &ArmourError) -> bool {
+/// Whether a text has nothing that could be the block of the wanted answer.
+pub(crate) fn has_no_block(error: &ArmourError) -> bool {
     matches!(
         error,
         ArmourError::NoBegin(_)
@@ -125,21 +125,29 @@ fn has_no_block(error: &ArmourError) -> bool {
     )
 }
 
-/// A line for each file that [`read_answers`] passes over, although somebody has probably put it here as an answer.
-fn unreadable_answers(session: &SessionDocument) -> Result<Vec<String>> {
+/// A line for each file that has no answer of this kind, although somebody has probably put it here as one.
+pub(crate) fn unreadable_answers(
+    kind: ArmourKind,
+    session: &SessionDocument,
+) -> Result<Vec<String>> {
     let paths = entries(Path::new("."))?;
     let mut lines = Vec::new();
     for path in paths.iter().filter(|path| !is_secret(path)) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if let Some(reason) = why_unreadable(path, &name, session) {
+        if let Some(reason) = why_unreadable(path, &name, kind, session) {
             lines.push(format!("{}: {reason}", name.replace(char::is_control, "?")));
         }
     }
     Ok(lines)
 }
 
-/// `None` for a file that [`read_answers`] returns, and for one that does not look like an answer.
-fn why_unreadable(path: &Path, name: &str, session: &SessionDocument) -> Option<String> {
+/// `None` for a received file with a block of this kind, and for one that does not look like an answer.
+fn why_unreadable(
+    path: &Path,
+    name: &str,
+    kind: ArmourKind,
+    session: &SessionDocument,
+) -> Option<String> {
     // The holders' tools put the beginning of the session's id into an answer's name.
     let is_named_so = name.to_lowercase().contains("answer")
         || name.contains(&format!("{:.8}", session.session.to_string()));
@@ -152,8 +160,8 @@ fn why_unreadable(path: &Path, name: &str, session: &SessionDocument) -> Option<
         Ok(text) => text,
         Err(error) => return is_named_so.then(|| error_chain(&error)),
     };
-    let error = match ReshareAnswer::from_armour(&text) {
-        Err(ReshareAnswerError::Armour(error)) if has_no_block(&error) => error,
+    let error = match kind.read(&text) {
+        Err(error) if has_no_block(&error) => error,
         _ => {
             return plain_name(path)
                 .is_none()
@@ -168,7 +176,10 @@ fn why_unreadable(path: &Path, name: &str, session: &SessionDocument) -> Option<
         _ => is_named_so || mentions_an_answer(&text),
     };
     let remedy = match &error {
-        ArmourError::OtherKind { .. } => "ask that holder to answer the reshare's request",
+        ArmourError::OtherKind { .. } => &format!(
+            "ask that holder to answer the {}'s request",
+            session.purpose
+        ),
         _ => error.remedy().unwrap_or_default(),
     };
     is_answer.then(|| format!("{error} (try: {remedy})"))
@@ -178,7 +189,7 @@ fn why_unreadable(path: &Path, name: &str, session: &SessionDocument) -> Option<
 fn mentions_an_answer(bytes: &[u8]) -> bool {
     String::from_utf8_lossy(bytes)
         .replace('\0', "")
-        .contains("RESHARE ANSWER-----")
+        .contains(" ANSWER-----")
 }
 
 fn is_newer(path: &Path, time: Timestamp) -> bool {

@@ -33,7 +33,7 @@ use wire::ProblemType;
 use self::completed::CompletedPlan;
 use self::draft::HolderChangeArgs;
 pub use self::handover::Handover;
-pub(crate) use self::inbox::received_files;
+pub(crate) use self::inbox::{has_no_block, received_files, unreadable_answers};
 use self::workspace::ReshareFiles;
 use super::command::{ReshareArgs, ReshareHolderArgs};
 use super::{in_person, submit};
