@@ -9,6 +9,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use audit::files::{CHECKPOINT, JOURNAL};
+use audit::tile::TILES;
 use base::error::{failed, refused};
 use base::files::{self, low_level};
 use base::{Error, Result};
@@ -88,7 +90,7 @@ impl Mirror<'_> {
         }
 
         if let Some(increment) = self.increment {
-            let journal = self.copy.join(LOG_DIR).join(audit::files::JOURNAL);
+            let journal = self.copy.join(LOG_DIR).join(JOURNAL);
             let appended = increment.tail.append(&|| self.progress.report());
             appended.map_err(write_error(&journal))?;
         }
@@ -231,16 +233,25 @@ impl Mirror<'_> {
 
 /// The order in which files take their places. Each comes after the files that it needs.
 fn arrival_rank(file: &Path) -> u8 {
+    // The log grows in the order in which its authority writes it, so it verifies after each step.
+    if let Ok(in_log) = file.strip_prefix(LOG_DIR) {
+        return match in_log.to_str() {
+            Some(JOURNAL) => 4,
+            _ if in_log.starts_with(TILES) => 5,
+            Some(CHECKPOINT) => 6,
+            _ => 3,
+        };
+    }
+
     match (BackupSet::from_file(file), &*file_name(file)) {
         // The next run must recognise even a first copy that was cut short.
         (_, VKEY_FILE | INSTANCE_ID_FILE) => 0,
         // A restore passes over a configuration without its state, but not over a state without its configuration.
         (Some(set), _) if set.config_file() == file => 1,
-        (Some(_), _) => 2,
-        (_, audit::files::JOURNAL) => 4,
-        (_, audit::files::CHECKPOINT) => 5,
-        _ if file == BackupStampFile::LastBackup.path(Path::new("")) => 6,
-        _ => 3,
+        // A restore takes the newest state, and learns its approvers only from a log that reaches up to it.
+        (Some(_), _) => 7,
+        _ if file == BackupStampFile::LastBackup.path(Path::new("")) => 8,
+        _ => 2,
     }
 }
 
@@ -288,10 +299,12 @@ mod tests {
         let order = [
             "authority.vkey",
             "nightly-2027-03-02T091407.config",
-            "nightly-2027-03-02T091407.backup",
+            "old-logs/until-2027-03-02T091407/log/checkpoint",
+            "log/shards/0/checkpoint",
+            "log/journal",
             "log/tile/0/000",
-            &format!("log/{}", audit::files::JOURNAL),
             "log/checkpoint",
+            "nightly-2027-03-02T091407.backup",
             "last-backup",
         ];
         let ranks = order.map(|file| arrival_rank(Path::new(file)));
