@@ -51,7 +51,8 @@ needs "the right to look into other processes (CAP_SYS_PTRACE)" 'setpriv --inh-c
   _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::startup_reads::
 
 needs "the right to trace a child process" 'strace true' \
-  storage::startup_reads:: repository::randomness:: a_removal_that_is_killed_ maintenance::resharing::
+  storage::startup_reads:: repository::randomness:: a_removal_that_is_killed_ maintenance::resharing:: \
+  a_change_extends_the_folders_log_ a_change_that_is_killed_ a_copy_that_is_killed_
 
 needs "the right to mount a file system (CAP_SYS_ADMIN)" 'unshare --mount mount -t tmpfs none /tmp' \
   '(package(audit) & test(/^disk::/))'

@@ -93,6 +93,13 @@ impl BackupSet {
         Self::list(folder).ok()?.into_iter().rfind(is_before)
     }
 
+    /// Whether the backup that a restore would take has stopped before its stamp, so that the log's copy may not reach
+    /// up to it.
+    pub(crate) fn is_newest_unstamped(folder: &Path) -> bool {
+        let newest = Self::list(folder).unwrap_or_default().pop();
+        newest > Self::from_stamp(BackupStampFile::LastBackup, folder)
+    }
+
     /// A set whose name sorts after all others, even after one from a clock that was ahead.
     pub(super) fn next(folder: &Path, kind: InstanceKind) -> Result<Self> {
         let last = Self::list(folder)?.iter().filter_map(Self::time).max();

@@ -4,7 +4,6 @@
 //! operator has replaced by hand, and the change of a command that was killed or may not write to the folder.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::Command;
 
 use base::Result;
@@ -39,7 +38,7 @@ pub(super) fn after_command() {
     let folder = instance.backup_folder(InstanceKind::Dta);
     let is_due = match live.freshness(BackupStampFile::LastBackup, &folder) {
         // This change may undo one whose backup has failed. A restore takes the newest state, even without a stamp.
-        BackupFreshness::Current => is_changed && has_unstamped_backup(&folder),
+        BackupFreshness::Current => is_changed && BackupSet::is_newest_unstamped(&folder),
         BackupFreshness::Outdated => is_changed || !live.is_sealed,
         BackupFreshness::Unknown => is_changed,
     };
@@ -63,11 +62,6 @@ pub(super) fn after_command() {
             &format!("dta backup {}{}", instance.name, instance.root_flag()),
         );
     }
-}
-
-fn has_unstamped_backup(folder: &Path) -> bool {
-    let newest = BackupSet::list(folder).unwrap_or_default().pop();
-    newest > BackupSet::from_stamp(BackupStampFile::LastBackup, folder)
 }
 
 /// Whether a command may add to a D-TA's backup folder.

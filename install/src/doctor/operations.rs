@@ -1,5 +1,6 @@
 //! Checks what an instance needs in operation: a complete backup folder, an off-site backup, and monitoring.
 
+use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -401,7 +402,7 @@ fn last_change(kind: InstanceKind) -> &'static str {
     }
 }
 
-/// Whether the stamped backup is as it was written, and the newest, which a restore takes, has both its files.
+/// Whether the stamped backup is as it was written, and the newest, which a restore takes, was finished.
 fn is_intact(folder: &Path) -> bool {
     let hashes = || {
         BackupSet::from_stamp(BackupStampFile::LastBackup, folder)?
@@ -411,8 +412,14 @@ fn is_intact(folder: &Path) -> bool {
     let is_unchanged = BackupStampFile::LastBackup
         .read(folder)
         .is_none_or(|stamped| hashes() == Some(stamped.sha256));
-    is_unchanged
-        && BackupSet::list(folder).is_ok_and(|sets| sets.last().is_some_and(BackupSet::is_complete))
+    let is_finished = !BackupSet::is_newest_unstamped(folder)
+        && BackupSet::list(folder)
+            .is_ok_and(|sets| sets.last().is_some_and(BackupSet::is_complete));
+
+    // A backup that is still being written has locked the folder.
+    let is_under_way = File::open(folder)
+        .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)));
+    is_unchanged && (is_finished || is_under_way)
 }
 
 fn read_vkey(file: &Path) -> Option<VerifierKey> {
@@ -470,7 +477,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let warning_after = |name: &str, len| {
             let file = folder.path().join(format!("nightly-{name}"));
-            std::fs::File::create(file).unwrap().set_len(len).unwrap();
+            File::create(file).unwrap().set_len(len).unwrap();
             let finding = dta_backup_len(folder.path()).and_then(size_finding);
             finding.map(|(_, what, _)| what)
         };

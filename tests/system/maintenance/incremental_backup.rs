@@ -116,6 +116,57 @@ fn a_change_that_undoes_one_with_an_unfinished_backup_is_backed_up() {
 }
 
 #[test]
+fn the_doctor_reports_a_full_backup_that_has_stopped_before_the_log() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    assert_eq!(east.upkeep()[0], "ok");
+
+    let blocked = east.sh(&format!("touch {FOLDER}/log.new; dta backup"));
+    assert_output_contains(blocked.failed(1), "log.new");
+    assert_output_contains(
+        east.findings("backup"),
+        "warn: the last backup is incomplete",
+    );
+
+    let under_way = fs::File::open(east.root.join(FOLDER)).unwrap();
+    under_way.lock().unwrap();
+    assert_eq!(east.upkeep()[0], "ok");
+    drop(under_way);
+
+    east.sh(&format!("rm {FOLDER}/log.new; dta backup")).ok();
+    assert_eq!(east.upkeep()[0], "ok");
+}
+
+#[test]
+fn a_copy_that_is_killed_at_any_rename_can_be_restored_with_its_log() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    east.sh(&format!("{ADD_CUSTOMER}; cp -a {COPY} before"))
+        .ok();
+
+    // Without a destination, the copy is incremental.
+    for destination in ["", "--to ../away"] {
+        let mut kills = 0;
+        loop {
+            let script = format!(
+                r#"rm -r {COPY}; cp -a before {COPY}
+                   strace -f -o /dev/null -e inject=/rename:signal=KILL:when={} "$0" backup copy-folder --root . {destination} || exit $?"#,
+                kills + 1
+            );
+            if east.sh(&script).code == 0 {
+                break;
+            }
+            kills += 1;
+            assert!(kills < 30, "{destination}");
+            east.sh(&format!("dta restore {COPY} --check")).ok();
+        }
+        assert!(kills > 0, "{destination}");
+    }
+}
+
+#[test]
 fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_everything() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {
