@@ -11,11 +11,11 @@ import secrets
 import ssl
 import sys
 import time
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-import tomllib
 from dta_client._config import Config
 from dta_client._http import signed_post
 

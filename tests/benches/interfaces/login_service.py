@@ -118,7 +118,7 @@ def enrol(stage: Stage, name: str, flags: str = "") -> None:
         dta device enroll --invitation invitation --device {name}.device --pin-file pin""")
 
 
-def measure_login(stage: Stage, postgres: "Postgres | None") -> Iterator[Row]:
+def measure_login(stage: Stage, postgres: Postgres | None) -> Iterator[Row]:
     enrol(stage, "sample")
     stage.run(f"dta backup login --out sample.db {LOGIN}")
     yield from measure_import(stage)
@@ -181,7 +181,7 @@ def fill(stage: Stage, users: int, events: int) -> dict[str, Cost]:
         }
 
 
-def restore(stage: Stage, postgres: "Postgres | None", file: str) -> Cost:
+def restore(stage: Stage, postgres: Postgres | None, file: str) -> Cost:
     stage.stop("login-verifier")
     if postgres:
         postgres.run("postgres", "DROP DATABASE login", "CREATE DATABASE login")

@@ -107,7 +107,7 @@ def table(small: Rows, large: Rows, before: Rows | None) -> str:
 
     widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
     lines.insert(1, ["-" * width for width in widths])
-    cells = ([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])] for line in lines)
+    cells = ([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:], strict=True)] for line in lines)
     return "\n".join(f"| {' | '.join(line)} |" for line in cells)
 
 

@@ -3,11 +3,11 @@
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from concurrent import futures
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 from ._config import Config, MasterKey
 from ._dial import begin
@@ -22,7 +22,6 @@ from ._permit_chunk import EPOCH, Permit, PermitChunk, Revoked
 from ._store import Store
 
 Encoding = Literal["compressed", "uncompressed", "milagro", "miracl"]
-_T = TypeVar("_T")
 
 # The most permits that one proof covers.
 _CHUNK = 256
@@ -59,7 +58,7 @@ class Client:
         """Fetches permits for any number of identities, starting today (UTC). Keep `at_once` within your max_batch."""
         if not 1 <= days <= 31:
             raise ValueError("days: expected 1 to 31")
-        first_day = first_day or datetime.now(timezone.utc).date()
+        first_day = first_day or datetime.now(UTC).date()
         dates = [first_day + timedelta(day) for day in range(days)]
         wanted = list(dict.fromkeys(map(checked, identities)))
         step = max(1, min(at_once, _CHUNK) // days)
@@ -168,18 +167,18 @@ class Client:
         shares = [{**share, "number": group.numbers[dta.name]} for dta, share in given.items()]
         return {"threshold": group.threshold, "commitment": group.commitment, "shares": shares}
 
-    def _ask(
-        self, which: str | None, call: Callable[[Dta, MasterKey], _T], wants_spares: bool = False
-    ) -> dict[Dta, _T]:
+    def _ask[T](
+        self, which: str | None, call: Callable[[Dta, MasterKey], T], wants_spares: bool = False
+    ) -> dict[Dta, T]:
         """The answers of all D-TAs, or of the first t parties of a group."""
         ask = self._with_key(which, call)
         return self._members.first(ask, wants_spares) if self._members else self._each(ask)
 
-    def _with_key(self, which: str | None, call: Callable[[Dta, MasterKey], _T]) -> Callable[[Dta], _T]:
+    def _with_key[T](self, which: str | None, call: Callable[[Dta, MasterKey], T]) -> Callable[[Dta], T]:
         keys = dict(zip(self._dtas, self._config.master_keys(which), strict=True))
         return partial(_believed, lambda dta: call(dta, keys[dta]))
 
-    def _each(self, call: Callable[[Dta], _T]) -> dict[Dta, _T]:
+    def _each[T](self, call: Callable[[Dta], T]) -> dict[Dta, T]:
         asked = {dta: begin(partial(call, dta)) for dta in self._dtas}
         futures.wait(asked.values())
         return {dta: answer.result() for dta, answer in asked.items()}
@@ -192,14 +191,14 @@ class Client:
         return mpin(f"interpolate-{curve}", encoding, *chain(*of_parties.items()))
 
 
-def _believed(call: Callable[[Dta], _T], dta: Dta) -> _T:
+def _believed[T](call: Callable[[Dta], T], dta: Dta) -> T:
     try:
         return call(dta)
     except ConfigError:
         raise
     except ValueError as error:
         raise Unverified(dta.name, str(error)) from None
-    except (LookupError, TypeError, AttributeError):
+    except LookupError, TypeError, AttributeError:
         raise Unverified(dta.name, "its reply does not have the documented form") from None
 
 

@@ -18,13 +18,11 @@ from functools import partial
 from http.client import HTTPException, HTTPResponse
 from ipaddress import ip_address, ip_network
 from threading import Thread
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import unquote
 
 from ._config import Endpoint
 from ._tls import Distrusted, Roots, handshake
-
-_T = TypeVar("_T")
 
 # How long to wait for one address before also trying the next, in seconds.
 _HEAD_START = 2
@@ -133,9 +131,9 @@ def _first_to_answer(waiting: list[Callable[[], ssl.SSLSocket]], end: float) -> 
             attempt.add_done_callback(lambda late: None if late.exception() else late.result().close())
 
 
-def begin(work: Callable[[], _T]) -> Future[_T]:
+def begin[T](work: Callable[[], T]) -> Future[T]:
     """Unlike an executor's thread, this one does not delay the program's exit when the work hangs."""
-    outcome: Future[_T] = Future()
+    outcome: Future[T] = Future()
 
     def run() -> None:
         try:

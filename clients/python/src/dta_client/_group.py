@@ -11,15 +11,12 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from datetime import date
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ._config import Group
 from ._dial import begin
 from ._dta import Dta
 from ._errors import Refused, Unverified
-
-_T = TypeVar("_T")
-_Whole = TypeVar("_Whole", covariant=True)
 
 # How long a healthy member may lag behind the others, in seconds.
 _GRACE = 0.3
@@ -45,12 +42,12 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_settle, after_in_child=_late.clear)
 
 
-class Combiner(Protocol[_T, _Whole]):
+class Combiner[T, Whole](Protocol):
     """Verifies answers, which costs less for several at once. Both methods raise `Unverified` for a wrong one."""
 
-    def combine(self, answers: dict[Dta, _T], /) -> _Whole: ...
+    def combine(self, answers: dict[Dta, T], /) -> Whole: ...
 
-    def check(self, dta: Dta, answer: _T, /) -> None: ...
+    def check(self, dta: Dta, answer: T, /) -> None: ...
 
 
 class Members:
@@ -65,12 +62,12 @@ class Members:
         lagging = {late[call] for call in wait(late, _GRACE).not_done}
         return {dta.name: self._troubles[dta] or _LAGS for dta in self._dtas if dta in lagging or self._troubles[dta]}
 
-    def first(self, call: Callable[[Dta], _T], wants_spares: bool) -> dict[Dta, _T]:
+    def first[T](self, call: Callable[[Dta], T], wants_spares: bool) -> dict[Dta, T]:
         """The answers of the first t parties.
 
         A caller that cannot check the answers `wants_spares`, and waits a moment for the other members.
         """
-        calls: dict[Dta, Future[_T]] = {}
+        calls: dict[Dta, Future[T]] = {}
         try:
             good = self._await_enough(calls, call, lambda _: False)
             if wants_spares:
@@ -80,12 +77,12 @@ class Members:
         finally:
             _abandon(calls)
 
-    def first_combined(
-        self, call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool], combiner: Combiner[_T, _Whole]
-    ) -> _Whole:
+    def first_combined[T, Whole](
+        self, call: Callable[[Dta], T], is_revoked: Callable[[T], bool], combiner: Combiner[T, Whole]
+    ) -> Whole:
         """Combines the first t parties' answers that prove right, or fewer if one of them `is_revoked`."""
-        calls: dict[Dta, Future[_T]] = {}
-        verified: dict[Dta, _T] = {}
+        calls: dict[Dta, Future[T]] = {}
+        verified: dict[Dta, T] = {}
         try:
             while True:
                 answers = self._await_enough(calls, call, is_revoked)
@@ -123,9 +120,9 @@ class Members:
             return day
         raise _most_telling(failed.values())
 
-    def _await_enough(
-        self, calls: dict[Dta, Future[_T]], call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool]
-    ) -> dict[Dta, _T]:
+    def _await_enough[T](
+        self, calls: dict[Dta, Future[T]], call: Callable[[Dta], T], is_revoked: Callable[[T], bool]
+    ) -> dict[Dta, T]:
         """Adds to `calls` as needed. Returns the answers once t parties have given one, or one `is_revoked`."""
         impatient = time.monotonic() + _GRACE
         while True:
@@ -157,10 +154,10 @@ class Members:
     def _are_enough(self, dtas: Iterable[Dta]) -> bool:
         return len({self._group.numbers[dta.name] for dta in dtas}) >= self._group.threshold
 
-    def _begin(self, call: Callable[[Dta], _T], dta: Dta) -> Future[_T]:
+    def _begin[T](self, call: Callable[[Dta], T], dta: Dta) -> Future[T]:
         return begin(partial(self._noted, call, dta))
 
-    def _noted(self, call: Callable[[Dta], _T], dta: Dta) -> _T:
+    def _noted[T](self, call: Callable[[Dta], T], dta: Dta) -> T:
         try:
             answer = call(dta)
         except Exception as error:
@@ -169,9 +166,9 @@ class Members:
         self._troubles[dta] = None
         return answer
 
-    def _outcomes(
-        self, calls: dict[Dta, Future[_T]]
-    ) -> tuple[dict[Dta, _T], dict[Dta, BaseException], dict[Dta, Future[_T]]]:
+    def _outcomes[T](
+        self, calls: dict[Dta, Future[T]]
+    ) -> tuple[dict[Dta, T], dict[Dta, BaseException], dict[Dta, Future[T]]]:
         """The answers, the errors and the calls that still run, each in the order of the file."""
         running = {dta: call for dta, call in calls.items() if not call.done()}
         ended = [dta for dta in self._dtas if dta in calls and dta not in running]
@@ -179,7 +176,7 @@ class Members:
         return {dta: calls[dta].result() for dta in ended if dta not in failed}, failed, running
 
 
-def _abandon(calls: dict[Dta, Future[_T]]) -> None:
+def _abandon[T](calls: dict[Dta, Future[T]]) -> None:
     for dta, call in calls.items():
         _late[call] = dta
         call.add_done_callback(lambda ended: _late.pop(ended, None))

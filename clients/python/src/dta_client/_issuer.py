@@ -5,21 +5,18 @@ import time
 from collections.abc import Callable
 from concurrent.futures import wait
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from ._dial import begin
 from ._errors import DtaError, Unavailable
-
-_T = TypeVar("_T")
 
 # How long a worker's start, or a sign-in, waits for the server share, in seconds.
 _PATIENCE = 5
 
 
-class BackgroundCall(Generic[_T]):
+class BackgroundCall[T]:
     """A call to the D-TAs that continues when its caller stops waiting, `patience` seconds after its start."""
 
-    def __init__(self, work: Callable[[], _T], patience: float) -> None:
+    def __init__(self, work: Callable[[], T], patience: float) -> None:
         self.outcome = begin(work)
         self._deadline = time.monotonic() + patience
         self._process = os.getpid()

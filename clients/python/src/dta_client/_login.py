@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -163,7 +163,7 @@ class LoginServer:
                 found.append((record.get("enrolled_at", 0), key.removeprefix("device:")))
 
         return [
-            EnrolledDevice(user, identity, datetime.fromtimestamp(seconds, timezone.utc) if seconds else None)
+            EnrolledDevice(user, identity, datetime.fromtimestamp(seconds, UTC) if seconds else None)
             for seconds, identity in sorted(found)
         ]
 

@@ -8,7 +8,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from importlib import import_module
 from typing import Any
+
+# Only the extra `postgres` installs the driver.
+lazy import psycopg
+lazy from psycopg import pq
+lazy from psycopg.sql import Literal
 
 from ._sql_store import TIMEOUT, Run, SqlStore
 from ._store_check import StoreError
@@ -63,7 +69,6 @@ class PostgresStore(SqlStore):
 
     def _read(self, query: str, key: str) -> str | None:
         """Takes one round trip instead of three. Six of a sign-in's ten calls are such reads."""
-        from psycopg.sql import Literal
 
         def message(connection: Any) -> str:
             # A message of several statements takes no parameters, so the driver quotes the key.
@@ -89,8 +94,6 @@ class PostgresStore(SqlStore):
 
     @contextmanager
     def _session(self) -> Iterator[_Session]:
-        import psycopg
-
         place = f"PostgreSQL, table {self._name}"
         session = self._sessions.setdefault(os.getpid(), _Session())
         if not session.lock.acquire(timeout=TIMEOUT):
@@ -110,8 +113,6 @@ class PostgresStore(SqlStore):
             session.lock.release()
 
     def _send_repeatable(self, session: _Session, message: Callable[[Any], str], deadline: float) -> str | None:
-        import psycopg
-
         # The server may have restarted since the last call. Only BEGIN or a read is repeated, so no try counts twice.
         if session.connection:
             with suppress(psycopg.Error):
@@ -127,8 +128,6 @@ def _send_by(connection: Any, message: str, deadline: float) -> str | None:
 
     A full pooler holds them back, and then none of the server's time-outs applies.
     """
-    from psycopg import OperationalError, pq
-
     libpq = connection.pgconn
     libpq.send_query(message.encode())
     value: bytes | None = None
@@ -145,7 +144,7 @@ def _send_by(connection: Any, message: str, deadline: float) -> str | None:
                 return None if value is None else value.decode()
             if result.status == pq.ExecStatus.FATAL_ERROR:
                 reason = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
-                raise OperationalError(reason.decode(errors="replace").strip())
+                raise psycopg.OperationalError(reason.decode(errors="replace").strip())
             if result.status == pq.ExecStatus.TUPLES_OK:
                 value = result.get_value(0, 0) if result.ntuples else None
 
@@ -153,7 +152,7 @@ def _send_by(connection: Any, message: str, deadline: float) -> str | None:
 def _connector(url: str) -> Callable[[], object]:
     """Checks the URL without ever quoting it, and returns a function that connects."""
     try:
-        import psycopg
+        import_module("psycopg")
     except ImportError as error:
         raise ImportError("PostgresStore needs Psycopg 3; try: pip install 'psycopg[binary]'") from error
 

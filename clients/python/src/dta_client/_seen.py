@@ -134,7 +134,7 @@ class SeenLog(Seen):
         try:
             note = file.read_bytes().decode()
             mark = self._mark(self._pins, note)
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return
         except OSError as error:
             raise ConfigError(f"{file} cannot be read: {error}") from None

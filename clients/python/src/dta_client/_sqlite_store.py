@@ -9,14 +9,13 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 from weakref import WeakSet
+
+# Some builds of Python lack this module, and the rest of the package works without it.
+lazy import sqlite3
 
 from ._sql_store import TIMEOUT, Run, SqlStore
 from ._store_check import StoreError
-
-if TYPE_CHECKING:
-    import sqlite3
 
 # What follows the quotation mark that opens the member `user`.
 _FROM_USER = """substr(ltrim(substr(value, instr(value, '"user":') + 7)), 2)"""
@@ -58,14 +57,11 @@ class SqliteStore(SqlStore):
     _USER = f"""substr({_FROM_USER}, 1, instr({_FROM_USER}, '"') - 1)"""
     _FIND_INDEX = "SELECT name FROM sqlite_master WHERE name = ?"
 
-    _connection: "sqlite3.Connection | None" = None
+    _connection: sqlite3.Connection | None = None
     # The file that the connection has open.
     _file: os.stat_result
 
     def __init__(self, path: str | os.PathLike[str], *, table: str = "kept") -> None:
-        # Some builds of Python lack this module, and the rest of the package works without it.
-        import sqlite3
-
         super().__init__(table)
         if sqlite3.sqlite_version_info < (3, 35):
             raise StoreError(f"SqliteStore needs SQLite 3.35 or later, and this Python has {sqlite3.sqlite_version}")
@@ -92,8 +88,6 @@ class SqliteStore(SqlStore):
 
     @contextmanager
     def _transaction(self, *, changes_schema: bool) -> Iterator[Run]:
-        import sqlite3
-
         if not _connections.lock.acquire(timeout=TIMEOUT):
             raise StoreError(f"{self._path}: the connection was busy for {TIMEOUT} seconds")
         try:
@@ -109,9 +103,7 @@ class SqliteStore(SqlStore):
         finally:
             _connections.lock.release()
 
-    def _connect(self) -> "sqlite3.Connection":
-        import sqlite3
-
+    def _connect(self) -> sqlite3.Connection:
         # A server that forks in C, as uWSGI does, runs no hook.
         if _connections.process != os.getpid():
             _connections.close_all()
@@ -140,10 +132,8 @@ class SqliteStore(SqlStore):
             self._connection = None
 
 
-def _use_write_ahead_log(connection: "sqlite3.Connection") -> None:
+def _use_write_ahead_log(connection: sqlite3.Connection) -> None:
     """The file remembers this mode, so workers of an earlier release use the log too."""
-    import sqlite3
-
     deadline = time.monotonic() + TIMEOUT
     while True:
         try:

@@ -7,10 +7,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, suppress
 from threading import Barrier
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from ._store import Store
+lazy from ._store import Store
 
 _ROLLED_BACK = (
     "the store's writes are rolled back with the request's transaction, so wrong PINs are not counted; "
@@ -33,7 +32,7 @@ class RollbackGuard:
     A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
     """
 
-    def __init__(self, store: "Store") -> None:
+    def __init__(self, store: Store) -> None:
         self._store = store
         self._counts: dict[str, int] = {}
 
@@ -54,7 +53,7 @@ class _Refusal(Exception):
 
 
 def check_store(
-    store: "Store", *, transaction: Callable[[], AbstractContextManager[object]] | None, threads: int = 8
+    store: Store, *, transaction: Callable[[], AbstractContextManager[object]] | None, threads: int = 8
 ) -> None:
     """Raises `StoreError` if the store breaks a rule. It writes only keys that begin with `check:`.
 
@@ -80,7 +79,7 @@ def check_store(
         store.take(counter)
 
 
-def _check_values(store: "Store", prefix: str, key: str) -> None:
+def _check_values(store: Store, prefix: str, key: str) -> None:
     _require(not store.get(key) and not store.take(key), "get and take must return nothing for an unknown key")
 
     for value, seconds in (("first", 120), ("'Zoë' \\ \"🔑\" " * 350, None)):
@@ -94,7 +93,7 @@ def _check_values(store: "Store", prefix: str, key: str) -> None:
     _require(_text(store.take(key)) == value and not store.get(key), "take must return the value and delete the key")
 
 
-def _check_counts(store: "Store", counter: str) -> None:
+def _check_counts(store: Store, counter: str) -> None:
     for expected in (1, 2):
         count = store.increment(counter)
         _require(type(count) is int and count == expected, "increment must return the new count as a number, from 1 on")
@@ -104,7 +103,7 @@ def _check_counts(store: "Store", counter: str) -> None:
 
 
 def _check_rollback(
-    store: "Store", key: str, counter: str, transaction: Callable[[], AbstractContextManager[object]]
+    store: Store, key: str, counter: str, transaction: Callable[[], AbstractContextManager[object]]
 ) -> None:
     with transaction():
         store.set(key, "challenge", 120)
@@ -118,7 +117,7 @@ def _check_rollback(
         raise StoreError(_ROLLED_BACK)
 
 
-def _check_races(store: "Store", key: str, counter: str, threads: int) -> None:
+def _check_races(store: Store, key: str, counter: str, threads: int) -> None:
     start = Barrier(threads)
 
     def race(method: Callable[[str], Any], key: str) -> list[Any]:

@@ -3,6 +3,9 @@
 import socket
 import ssl
 
+# Few files need this module, and it would slow every start.
+lazy from cryptography import x509
+
 from ._keys import pem_blocks
 
 
@@ -45,7 +48,7 @@ def _context(ca_file: bytes | None) -> ssl.SSLContext:
 def handshake(tcp: socket.socket, roots: Roots, host: str) -> ssl.SSLSocket:
     try:
         return roots.context().wrap_socket(tcp, server_hostname=host.removesuffix("."))
-    except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
+    except ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError:
         raise
     except ssl.SSLError as error:
         raise Distrusted(f"the TLS handshake failed: {error}; check `url` and `ca_file` in customer.toml") from error
@@ -59,8 +62,5 @@ def _is_ca(der: bytes) -> bool:
 
 
 def _is_self_issued(der: bytes) -> bool:
-    # Few files get this far, and the import would slow every start.
-    from cryptography import x509
-
     certificate = x509.load_der_x509_certificate(der)
     return certificate.issuer == certificate.subject

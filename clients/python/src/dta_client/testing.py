@@ -34,7 +34,7 @@ class TestDevice:
     _send: Send = field(repr=False)
 
     @classmethod
-    def enrol(cls, pin: str, send: Send) -> "TestDevice":
+    def enrol(cls, pin: str, send: Send) -> TestDevice:
         """Enrols a new device of the user whom the server names. The PIN has 4 to 8 digits."""
         _check_pin(pin)
         signer = ec.generate_private_key(ec.SECP256R1())
