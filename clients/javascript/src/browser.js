@@ -25,7 +25,7 @@ import { digitsOf, exchange } from './wasm.js';
  * @returns {Promise<Device>}
  */
 export async function enrol(pin, send) {
-  const kept = await _newDevice(pin, send, webCrypto());
+  const kept = await _newDevice(pin, send);
   await stored('readwrite', (all) => all.put(kept));
 
   // Firefox asks the person, who may never answer. The device works either way.
@@ -59,7 +59,7 @@ async function prove(identity, pin, send) {
   const kept = await stored('readonly', (all) => all.get(identity));
   if (!kept) throw new Error('this browser does not have that device; enrol it again');
 
-  return send('verify', await _answer(kept, pin, send, webCrypto()));
+  return send('verify', await _answer(kept, pin, send));
 }
 
 /**
@@ -84,14 +84,14 @@ export async function forget({ identity }) {
  * Runs an enrolment, and returns what the device keeps.
  * @internal Exported for testing.js, and no part of the API.
  * @param {string} pin @param {Send} send
- * @param {typeof globalThis.crypto} crypto Node.js 18 has no global one.
  * @returns {Promise<Kept>}
  */
-export async function _newDevice(pin, send, crypto, compute = inWasm) {
+export async function _newDevice(pin, send, compute = inWasm) {
+  checkWebCrypto();
   checkPin(pin);
   const pair = await crypto.subtle.generateKey({ name: 'ECDSA', namedCurve: 'P-256' }, false, ['sign']);
   const public_key = hex(await crypto.subtle.exportKey('raw', pair.publicKey));
-  const seed = random(crypto, 32);
+  const seed = random(32);
   const recipient = await compute({ recipient: { seed } });
 
   const { user, identity, shares } = await ask(send, 'enrol', { public_key, recipient }, 'shares');
@@ -102,12 +102,13 @@ export async function _newDevice(pin, send, crypto, compute = inWasm) {
 /**
  * Fetches a permit and a challenge, and returns the message for `verify`.
  * @internal Exported for testing.js, and no part of the API.
- * @param {Kept} device @param {string} pin @param {Send} send @param {typeof globalThis.crypto} crypto
+ * @param {Kept} device @param {string} pin @param {Send} send
  */
-export async function _answer({ identity, token, signer }, pin, send, crypto, compute = inWasm) {
+export async function _answer({ identity, token, signer }, pin, send, compute = inWasm) {
+  checkWebCrypto();
   checkPin(pin);
   const permit = await ask(send, 'permit', { identity }, 'permit');
-  const factors = { identity, token, pin, permit, x: random(crypto, 64) };
+  const factors = { identity, token, pin, permit, x: random(64) };
   const u = await compute({ prove: factors });
 
   // This `x` answers one challenge only. Two answers would reveal the client share.
@@ -136,9 +137,8 @@ function checkPin(pin) {
   if (typeof pin !== 'string' || !/^[0-9]{4,8}$/.test(pin)) throw new RangeError('a PIN is a string of 4 to 8 digits');
 }
 
-function webCrypto() {
+function checkWebCrypto() {
   if (!crypto.subtle) throw new Error('this page has no WebCrypto; serve it over HTTPS, or from localhost');
-  return crypto;
 }
 
 /** @type {Promise<WebAssembly.Module> | undefined} */
@@ -184,5 +184,5 @@ async function stored(mode, work) {
 /** @param {ArrayBuffer} buffer */
 const hex = (buffer) => Array.from(new Uint8Array(buffer), (byte) => byte.toString(16).padStart(2, '0')).join('');
 
-/** @param {Crypto} crypto @param {number} length */
-const random = (crypto, length) => hex(crypto.getRandomValues(new Uint8Array(length)).buffer);
+/** @param {number} length */
+const random = (length) => hex(crypto.getRandomValues(new Uint8Array(length)).buffer);

@@ -42,7 +42,7 @@ export class Dialler extends https.Agent {
     this.#pins = pins;
   }
 
-  /** All connections are alike. Some releases of Node.js would reuse none, because of `checkServerIdentity`. */
+  /** All connections are alike. Node.js would reuse none, because of `checkServerIdentity`. */
   getName() {
     return 'dta';
   }
@@ -73,7 +73,7 @@ async function dial({ endpoint, tls: options }, signal) {
   } catch (error) {
     tcp.destroy();
     if (!proxy || error instanceof Final) throw error;
-    throw new Error(`HTTPS_PROXY ${host}:${port}: ${reason(error)}; set NO_PROXY=${endpoint.host} to bypass it`);
+    throw new Error(`HTTPS_PROXY ${host}:${port}: ${reason(error)}; set NO_PROXY=${endpoint.host} to bypass it`, { cause: error });
   }
 }
 

@@ -23,7 +23,6 @@ export { LoginServer };
  * @property {string} [key] A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
  * @property {'compressed' | 'uncompressed' | 'milagro' | 'miracl'} [encoding]
  */
-// Without this name, tsc would declare a generic Uint8Array, which needs TypeScript 5.7.
 /** @typedef {string | Uint8Array} SigningKey */
 /** @typedef {import('./login.js').Store} Store */
 /** @typedef {{identity: string, day: string, share: Buffer}} Permit */

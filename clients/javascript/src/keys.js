@@ -6,7 +6,7 @@ import { mpin } from './mpin.js';
 /** @typedef {crypto.KeyObject} Key */
 
 /** @param {string | Buffer} data */
-export const sha256 = (data) => crypto.createHash('sha256').update(data).digest();
+export const sha256 = (data) => crypto.hash('sha256', data, 'buffer');
 
 /** @param {Key} key */
 const hashOf = (key) => (key.asymmetricKeyType === 'ed25519' ? null : 'sha256');

@@ -32,7 +32,7 @@ let thread;
 
 /** A worker that answers requests in their order. It keeps the process running only while it has work. */
 class Thread {
-  /** @type {{resolve(answer: string): void, reject(error: Error): void}[]} */
+  /** @type {{resolve(answer: string): void, reject(error: unknown): void}[]} */
   #waiting = [];
   // A file of its own would be missing from a server's bundle.
   #worker = new Worker(

@@ -254,7 +254,7 @@ export class PostgresStore {
         return { connection, results: await connection.query(query) };
       } catch (error) {
         connection.release(true);
-        if (/read timeout/.test(reason(error))) throw new Error(`no answer within ${TIMEOUT / 1000} seconds`);
+        if (/read timeout/.test(reason(error))) throw new Error(`no answer within ${TIMEOUT / 1000} seconds`, { cause: error });
         if (failures === CONNECTIONS) throw error;
       }
     }

@@ -1,9 +1,5 @@
 // A device for a site's tests. It runs the browser's code in Node.js, and keeps its token and its key in memory.
-import { webcrypto } from 'node:crypto';
-
 import { _answer, _newDevice } from './browser.js';
-
-const crypto = /** @type {Crypto} */ (webcrypto);
 
 // browser.js has this type too, but its declarations need the DOM's, which a server's project may lack.
 /**
@@ -32,7 +28,7 @@ export class TestDevice {
    * @param {Send} send
    */
   static async enrol(pin, send) {
-    return new TestDevice(await _newDevice(pin, send, crypto), send);
+    return new TestDevice(await _newDevice(pin, send), send);
   }
 
   /**
@@ -51,7 +47,7 @@ export class TestDevice {
    * @returns {Promise<{login: string, v: string, proof: string, signature: string}>}
    */
   answer(pin, send = this.#send) {
-    return _answer(this.#kept, pin, send, crypto);
+    return _answer(this.#kept, pin, send);
   }
 }
 

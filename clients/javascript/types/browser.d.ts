@@ -1,3 +1,12 @@
+export type Device = {
+    user: string;
+    identity: string;
+};
+export type Kept = Device & {
+    token: string;
+    signer: CryptoKey;
+};
+export type Send = (step: 'enrol' | 'permit' | 'challenge' | 'verify', message: object) => Promise<any>;
 /** @typedef {{user: string, identity: string}} Device */
 /** @typedef {Device & {token: string, signer: CryptoKey}} Kept */
 /**
@@ -13,55 +22,42 @@
  * @param {Send} send
  * @returns {Promise<Device>}
  */
-export function enrol(pin: string, send: Send): Promise<Device>;
+export declare function enrol(pin: string, send: Send): Promise<Device>;
 /**
  * Proves the PIN to the server. The sign-ins of one device take turns, even across tabs, so give `send` a time-out.
  * No refusal deletes the device.
  * @param {Device} device @param {string} pin @param {Send} send
  * @returns {Promise<any>} The server's reply to `verify`.
  */
-export function logIn({ identity }: Device, pin: string, send: Send): Promise<any>;
+export declare function logIn({ identity }: Device, pin: string, send: Send): Promise<any>;
 /**
  * The devices that this browser has for this site.
  * @returns {Promise<Device[]>}
  */
-export function devices(): Promise<Device[]>;
+export declare function devices(): Promise<Device[]>;
 /**
  * Deletes a device from this browser. Only the server can revoke it.
  * @param {Device} device
  */
-export function forget({ identity }: Device): Promise<void>;
+export declare function forget({ identity }: Device): Promise<void>;
 /**
  * Runs an enrolment, and returns what the device keeps.
  * @internal Exported for testing.js, and no part of the API.
  * @param {string} pin @param {Send} send
- * @param {typeof globalThis.crypto} crypto Node.js 18 has no global one.
  * @returns {Promise<Kept>}
  */
-export function _newDevice(pin: string, send: Send, crypto: typeof globalThis.crypto, compute?: typeof inWasm): Promise<Kept>;
+export declare function _newDevice(pin: string, send: Send, compute?: typeof inWasm): Promise<Kept>;
 /**
  * Fetches a permit and a challenge, and returns the message for `verify`.
  * @internal Exported for testing.js, and no part of the API.
- * @param {Kept} device @param {string} pin @param {Send} send @param {typeof globalThis.crypto} crypto
+ * @param {Kept} device @param {string} pin @param {Send} send
  */
-export function _answer({ identity, token, signer }: Kept, pin: string, send: Send, crypto: typeof globalThis.crypto, compute?: typeof inWasm): Promise<{
+export declare function _answer({ identity, token, signer }: Kept, pin: string, send: Send, compute?: typeof inWasm): Promise<{
     login: any;
     v: string;
     proof: string;
     signature: string;
 }>;
-export type Device = {
-    user: string;
-    identity: string;
-};
-export type Kept = Device & {
-    token: string;
-    signer: CryptoKey;
-};
-/**
- * Takes a message to the server's method that `step` names. Returns the reply, or throws the refusal.
- */
-export type Send = (step: "enrol" | "permit" | "challenge" | "verify", message: object) => Promise<any>;
 /**
  * Runs one request to login/page/src/lib.rs in fresh memory, which is wiped afterwards.
  * @param {object} request

@@ -3,9 +3,9 @@
  * @param {string} user
  * @returns {{mpinId: Buffer, identity: string}}
  */
-export function newIdentity(user: string): {
+export declare function newIdentity(user: string): {
     mpinId: Buffer;
     identity: string;
 };
 /** @param {string} identity */
-export function checked(identity: string): string;
+export declare function checked(identity: string): string;

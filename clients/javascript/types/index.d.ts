@@ -1,8 +1,37 @@
-export { newIdentity } from "./identity.js";
-export { PostgresStore } from "./postgres.js";
+import { LoginServer } from './login.js';
+export { ConfigError, DtaError, LoginRefused, Refused, Unavailable, Unverified } from './errors.js';
+export { newIdentity } from './identity.js';
+export { PostgresStore } from './postgres.js';
+export { checkStore, StoreError } from './store-check.js';
 export { LoginServer };
+export type Options = {
+    /**
+     * A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
+     */
+    key?: string;
+    encoding?: 'compressed' | 'uncompressed' | 'milagro' | 'miracl';
+};
+export type SigningKey = string | Uint8Array;
+export type Store = import('./login.js').Store;
+export type Permit = {
+    identity: string;
+    day: string;
+    share: Buffer;
+};
+export type Revoked = {
+    identity: string;
+    /**
+     * The name of the D-TA.
+     */
+    revokedAt: string;
+    /**
+     * The future day that the revocation named. An immediate revocation has none.
+     */
+    requestedFrom?: string;
+};
 /** Create one client and share it. */
-export class Client {
+export declare class Client {
+    #private;
     /**
      * @param {string} [config] The path of customer.toml.
      * @param {object} [options]
@@ -10,8 +39,8 @@ export class Client {
      * @param {SigningKey} [options.signingKey] The content of a key file. With it, `key_file` is not read.
      */
     constructor(config?: string, { agent, signingKey }?: {
-        agent?: import("http").Agent | undefined;
-        signingKey?: SigningKey | undefined;
+        agent?: import('node:http').Agent;
+        signingKey?: SigningKey;
     });
     /** @param {string} identity @param {Options} [options] @returns {Promise<Buffer>} */
     clientShare(identity: string, { key, encoding }?: Options): Promise<Buffer>;
@@ -58,41 +87,9 @@ export class Client {
      * @returns {Promise<LoginServer>}
      */
     loginServer(store: Store, { key, otherKeys, wait, fetchShare }?: {
-        key?: string | undefined;
-        otherKeys?: string[] | undefined;
-        wait?: boolean | undefined;
-        fetchShare?: boolean | undefined;
+        key?: string;
+        otherKeys?: string[];
+        wait?: boolean;
+        fetchShare?: boolean;
     }): Promise<LoginServer>;
-    #private;
 }
-export type Options = {
-    /**
-     * A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
-     */
-    key?: string | undefined;
-    encoding?: "compressed" | "uncompressed" | "milagro" | "miracl" | undefined;
-};
-export type SigningKey = string | Uint8Array;
-export type Store = import("./login.js").Store;
-export type Permit = {
-    identity: string;
-    day: string;
-    share: Buffer;
-};
-/**
- * Replaces a revoked identity's permits.
- */
-export type Revoked = {
-    identity: string;
-    /**
-     * The name of the D-TA.
-     */
-    revokedAt: string;
-    /**
-     * The future day that the revocation named. An immediate revocation has none.
-     */
-    requestedFrom?: string | undefined;
-};
-import { LoginServer } from './login.js';
-export { ConfigError, DtaError, LoginRefused, Refused, Unavailable, Unverified } from "./errors.js";
-export { checkStore, StoreError } from "./store-check.js";

@@ -1,8 +1,75 @@
+export type Store = {
+    get: (key: string) => Stored | Promise<Stored>;
+    /**
+     * After `seconds`, the store may drop the key.
+     */
+    set: (key: string, value: string, seconds?: number) => unknown;
+    /**
+     * Deletes the key, and returns the value that it had.
+     */
+    take: (key: string) => Stored | Promise<Stored>;
+    /**
+     * Adds 1, durably, and returns the sum. A new key gives 1.
+     */
+    increment: (key: string) => number | Promise<number>;
+    /**
+     * Returns the
+     * keys with that prefix, for `renewPermits` and `devices`.
+     */
+    scan?: (prefix: string) => Iterable<string> | AsyncIterable<string> | Promise<Iterable<string>>;
+    /**
+     * Returns only those
+     * whose value contains `text`. It makes `devices` faster.
+     */
+    scanValues?: (prefix: string, text: string) => Iterable<string> | Promise<Iterable<string>>;
+};
+export type Stored = string | null | undefined;
+export type Device = {
+    user: string;
+    identity: string;
+};
+export type RevokeOptions = {
+    onLacking?: (dta: string, reason: string) => void;
+};
+export type Enrolled = Device & {
+    public_key: string;
+    key?: string;
+    enrolled_at?: number;
+};
+export type Issued = {
+    permits: string[];
+    revokedFrom: number;
+};
+export type Limits = {
+    days: number;
+    atOnce: number;
+};
+export type LoginKey = {
+    /**
+     * The commitment to the whole secret, which a split does not change.
+     */
+    name: string;
+    serverShare: {
+        fetch(): Promise<Buffer>;
+        get(): Promise<Buffer>;
+    };
+    sealedShares: (identity: string, recipient: string) => Promise<object>;
+    permits: (identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, Issued>>;
+};
+export type Issuer = {
+    /**
+     * New devices get the first.
+     */
+    keys: LoginKey[];
+    limits: () => Promise<Limits>;
+    revoke: (identity: string, options?: RevokeOptions) => Promise<string>;
+};
 /**
  * Get one from `Client.loginServer`. Each of the first four methods takes the browser's message of the same name, as
  * parsed JSON, and throws `LoginRefused` if the message is refused.
  */
-export class LoginServer {
+export declare class LoginServer {
+    #private;
     /** @param {Store} store @param {Issuer} issuer */
     constructor(store: Store, issuer: Issuer);
     /**
@@ -75,89 +142,4 @@ export class LoginServer {
      * @returns {Promise<boolean>}
      */
     hasOtherKey(identity: string): Promise<boolean>;
-    #private;
 }
-/**
- * Strings under keys. All your server's processes share one store, and each method is atomic.
- */
-export type Store = {
-    get: (key: string) => Stored | Promise<Stored>;
-    /**
-     * After `seconds`, the store may drop the key.
-     */
-    set: (key: string, value: string, seconds?: number) => unknown;
-    /**
-     * Deletes the key, and returns the value that it had.
-     */
-    take: (key: string) => Stored | Promise<Stored>;
-    /**
-     * Adds 1, durably, and returns the sum. A new key gives 1.
-     */
-    increment: (key: string) => number | Promise<number>;
-    /**
-     * Returns the
-     * keys with that prefix, for `renewPermits` and `devices`.
-     */
-    scan?: ((prefix: string) => Iterable<string> | AsyncIterable<string> | Promise<Iterable<string>>) | undefined;
-    /**
-     * Returns only those
-     * whose value contains `text`. It makes `devices` faster.
-     */
-    scanValues?: ((prefix: string, text: string) => Iterable<string> | Promise<Iterable<string>>) | undefined;
-};
-export type Stored = string | null | undefined;
-export type Device = {
-    user: string;
-    identity: string;
-};
-export type RevokeOptions = {
-    onLacking?: (dta: string, reason: string) => void;
-};
-/**
- * A device with its record.
- */
-export type Enrolled = Device & {
-    public_key: string;
-    key?: string;
-    enrolled_at?: number;
-};
-/**
- * A device's permits. A revoked device gets none, and has `revokedFrom` if the revocation named a future day.
- */
-export type Issued = {
-    permits: string[];
-    revokedFrom: number;
-};
-/**
- * What the D-TAs' policies allow in one request for permits.
- */
-export type Limits = {
-    days: number;
-    atOnce: number;
-};
-/**
- * One master key of each D-TA.
- */
-export type LoginKey = {
-    /**
-     * The commitment to the whole secret, which a split does not change.
-     */
-    name: string;
-    serverShare: {
-        fetch(): Promise<Buffer>;
-        get(): Promise<Buffer>;
-    };
-    sealedShares: (identity: string, recipient: string) => Promise<object>;
-    permits: (identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, Issued>>;
-};
-/**
- * What a login server needs from the D-TAs.
- */
-export type Issuer = {
-    /**
-     * New devices get the first.
-     */
-    keys: LoginKey[];
-    limits: () => Promise<Limits>;
-    revoke: (identity: string, options?: RevokeOptions) => Promise<string>;
-};

@@ -1,5 +1,7 @@
+export type Run = (sql: string, ...values: unknown[]) => Promise<string[]>;
 /** A store for any number of machines. It connects at its first use, and again after a lost connection. */
-export class PostgresStore {
+export declare class PostgresStore {
+    #private;
     /**
      * @param {{Pool: new (settings: any) => any}} pg The module `pg`. A package that npm has linked could not import yours.
      * @param {string} url
@@ -36,9 +38,4 @@ export class PostgresStore {
      * @returns {Promise<void>}
      */
     close(): Promise<void>;
-    #private;
 }
-/**
- * Runs a statement, and returns the values of its rows.
- */
-export type Run = (sql: string, ...values: unknown[]) => Promise<string[]>;

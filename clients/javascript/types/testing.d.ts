@@ -1,9 +1,4 @@
-/**
- * Returns a `send` that calls a login server without HTTP, and enrols each device as `user`.
- * @param {import('./login.js').LoginServer} logins @param {string} user
- * @returns {Send}
- */
-export function sendTo(logins: import("./login.js").LoginServer, user: string): Send;
+export type Send = (step: 'enrol' | 'permit' | 'challenge' | 'verify', message: object) => Promise<any>;
 /**
  * @callback Send Takes a message to the server's method that `step` names. Returns the reply, or throws the refusal.
  * @param {'enrol' | 'permit' | 'challenge' | 'verify'} step
@@ -11,17 +6,18 @@ export function sendTo(logins: import("./login.js").LoginServer, user: string): 
  * @returns {Promise<any>}
  */
 /** Sends the same messages as a browser. Get one from `TestDevice.enrol`. */
-export class TestDevice {
+export declare class TestDevice {
+    #private;
+    user: string;
+    identity: string;
+    /** @private @param {import('./browser.js').Kept} kept @param {Send} send */
+    private constructor();
     /**
      * Enrols a new device of the user whom the server names.
      * @param {string} pin 4 to 8 digits.
      * @param {Send} send
      */
     static enrol(pin: string, send: Send): Promise<TestDevice>;
-    /** @private @param {import('./browser.js').Kept} kept @param {Send} send */
-    private constructor();
-    user: string;
-    identity: string;
     /**
      * Proves the PIN to the server. Unlike a browser's sign-ins, those of a test device may overlap.
      * @param {string} pin
@@ -40,9 +36,10 @@ export class TestDevice {
         proof: string;
         signature: string;
     }>;
-    #private;
 }
 /**
- * Takes a message to the server's method that `step` names. Returns the reply, or throws the refusal.
+ * Returns a `send` that calls a login server without HTTP, and enrols each device as `user`.
+ * @param {import('./login.js').LoginServer} logins @param {string} user
+ * @returns {Send}
  */
-export type Send = (step: "enrol" | "permit" | "challenge" | "verify", message: object) => Promise<any>;
+export declare function sendTo(logins: import('./login.js').LoginServer, user: string): Send;

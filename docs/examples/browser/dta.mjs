@@ -1,6 +1,6 @@
 // The device's side: redeems a ticket for a client share at a D-TA, and verifies the reply.
 //
-// For browsers (Chrome 137, Firefox 130, Safari 17 or newer) and Node.js 18 or newer: WebCrypto, and chacha20poly1305.mjs.
+// For browsers (Chrome 137, Firefox 130, Safari 17 or newer) and Node.js 26 or newer: WebCrypto, and chacha20poly1305.mjs.
 // It does not check `proof` or add shares, which needs BLS12-381. docs/reference/building/clients.md says what is left to do.
 
 import { open } from './chacha20poly1305.mjs';

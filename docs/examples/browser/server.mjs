@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // A customer's site: serves the page, and gives its users' devices tickets.
 //
-// Needs Node.js 18 or newer and nothing else.
+// Needs Node.js 26 or newer and nothing else.
 //
 //   server.mjs customer.toml USER [PORT]
 //

@@ -130,7 +130,7 @@ async function discover({ address, issuer }) {
   const link = new Link(address);
   /** @type {Record<'authorization_endpoint' | 'token_endpoint' | 'jwks_uri', string>} */
   const endpoints = await link.json(200, `${issuer}/.well-known/openid-configuration`);
-  /** @type {{ keys: crypto.JsonWebKey[] }} */
+  /** @type {{ keys: crypto.webcrypto.JsonWebKey[] }} */
   const { keys } = await link.json(200, endpoints.jwks_uri);
 
   const signer = keys.find(({ kty, use }) => kty === 'RSA' && use !== 'enc');

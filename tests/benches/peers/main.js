@@ -115,7 +115,7 @@ async function main() {
   run(ROOT, 'sync -f .');
 
   for (let round = 1; round <= ROUNDS; round++) {
-    for (const row of round % 2 ? rows : [...rows].reverse()) row.rounds.push(await measure(row, ROUND_S));
+    for (const row of round % 2 ? rows : rows.toReversed()) row.rounds.push(await measure(row, ROUND_S));
     say(`round ${round}: ${rows.map(({ name, rate }) => `${name} ${figure(rate)}`).join(', ')}`);
   }
 }

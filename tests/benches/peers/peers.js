@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import crypto from 'node:crypto';
 import fs from 'node:fs';
-import { fileURLToPath } from 'node:url';
 
 import { CONNECTIONS, REDIRECT_URI, operations } from './flow.js';
 import { Link, location, newAddress } from './link.js';
@@ -65,7 +64,7 @@ export async function oidcProvider(storage) {
   const users = pairs.map(({ publicKey }) => publicKey.export({ type: 'spki', format: 'pem' }));
   const settings = { ...address, ...certificates(), storage, users, secret, redirectUri: REDIRECT_URI };
   fs.writeFileSync(`${dir}/settings.json`, JSON.stringify(settings));
-  const script = fileURLToPath(new URL('provider.js', import.meta.url));
+  const script = `${import.meta.dirname}/provider.js`;
   const env = { NODE_PATH: `${OIDC_PROVIDER}/..`, NODE_ENV: 'production' };
   const server = serve(dir, `"${process.execPath}" "${script}" settings.json`, { env });
   await until(server, () => new Link(address).send(200, '/jwks'));

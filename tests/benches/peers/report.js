@@ -90,6 +90,6 @@ const range = (numbers, show) => `${show(Math.min(...numbers))} to ${show(Math.m
 
 /** @param {number[]} numbers */
 function median(numbers) {
-  const sorted = [...numbers].sort((a, b) => a - b);
+  const sorted = numbers.toSorted((a, b) => a - b);
   return (sorted[(sorted.length - 1) >> 1] + sorted[sorted.length >> 1]) / 2;
 }

@@ -157,7 +157,7 @@ fn the_browser_entry_works_under_vite_and_esbuild() {
 
     // npm needs the real home, which may name a registry.
     let home = std::env::var("HOME").unwrap();
-    let bundlers = "--install-links --ignore-scripts vite@7.3.8 esbuild@0.28.2";
+    let bundlers = "--install-links --ignore-scripts vite@8.4.6 esbuild@0.28.2";
     sh(&here, &format!("HOME='{home}' $NPM {bundlers}")).ok();
     sh(&here, &format!("CHROMIUM={} node bundlers.mjs", chromium())).ok();
 }

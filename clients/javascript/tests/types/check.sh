@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compiles a customer's programs against every entry point of the package, with old versions of TypeScript.
-# 4.7 is the first that reads `exports` in package.json, and 5.6 is the last whose `Uint8Array` has no type parameter.
+# Compiles a customer's programs against every entry point of the package.
+# It uses the latest TypeScript, and the oldest that reads the types of Node.js 26 and of the driver.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 
@@ -12,14 +12,16 @@ npm ci --ignore-scripts --prefer-offline --loglevel error >/dev/null
 mkdir node_modules/dta-client
 cp -r "$here"/../../{package.json,types} node_modules/dta-client
 
-# compiles VERSION WHAT ARGUMENT...
+# compiles WHAT ARGUMENT...
 compiles() {
-  node "node_modules/typescript-$1/bin/tsc" --noEmit --strict --skipDefaultLibCheck --module node16 --target es2022 "${@:3}" ||
-    { echo "error: TypeScript $1 does not compile $2" >&2; exit 1; }
+  for age in oldest latest; do
+    node "node_modules/typescript-$age/bin/tsc" --noEmit --strict --skipDefaultLibCheck --module nodenext --target es2022 "${@:2}" ||
+      { echo "error: the $age TypeScript does not compile $1" >&2; exit 1; }
+  done
 }
 
-compiles 5.6 "a server with the driver" --lib es2022 server.mts driver.mts
+compiles "a server with the driver" --lib es2022 --types node server.mts driver.mts
 rm -r node_modules/{pg*,@types/pg}
-compiles 4.7 "a server without the driver" --lib es2022 server.mts
+compiles "a server without the driver" --lib es2022 --types node server.mts
 rm -r node_modules/@types
-compiles 4.7 "a page" --lib es2022,dom page.mts
+compiles "a page" --lib es2022,dom page.mts
