@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Installs each named tool, if it is missing or too old. That needs no root. It takes a prebuilt program from
 # conda-forge, in seconds. If that fails, it builds the tool from source, which takes minutes. For actionlint that needs Go.
-# Node.js goes to target/tools, so that it replaces nobody's own. The others go where `cargo install` puts programs.
+# Node.js and Python go to target/tools, so that they replace nobody's own. The others go where `cargo install` puts programs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 home=${CARGO_HOME:-$HOME/.cargo}
 PATH=$PWD/target/tools:$PATH:$home/bin
-usage() { echo "usage: $0 actionlint|cargo-audit|cargo-bundle-licenses|cargo-deny|cargo-llvm-cov|cargo-nextest|lychee|mdbook|mdbook-mermaid|node..." >&2; exit 2; }
+usage() { echo "usage: $0 actionlint|cargo-audit|cargo-bundle-licenses|cargo-deny|cargo-llvm-cov|cargo-nextest|lychee|mdbook|mdbook-mermaid|node|python..." >&2; exit 2; }
 
 version_of() { "$1" --version 2>/dev/null || { [[ $1 == *cargo-llvm-cov ]] && "$1" llvm-cov --version; }; }
 
@@ -28,17 +28,17 @@ prebuilt() {
   fi && version_of "$folder/bin/$1" >/dev/null
 }
 
-provide_node() {
-  # Playwright needs Node.js 20, and ESLint 20.9. Debian 12 has 18.
-  local oldest=20.9
-  if fits node $oldest && fits npm 9.0; then return; fi
+# runtime NAME PACKAGE OLDEST PROGRAM...: the first program has the version, and the others come with it.
+runtime() {
+  local name=$1 package=$2 oldest=$3 folder=$home/conda/$4 program
+  if fits "$4" "$oldest" && hash "${@:4}" 2>/dev/null; then return; fi
 
-  if ! fits "$home/conda/node/bin/node" $oldest && ! prebuilt node nodejs=22; then
-    printf 'error: Node.js cannot be installed from conda-forge\ntry: put Node.js %s or newer, with npm, on the PATH\n' $oldest >&2
+  if ! fits "$folder/bin/$4" "$oldest" && ! prebuilt "$4" "$package=$oldest"; then
+    printf 'error: %s cannot be installed from conda-forge\ntry: put %s %s or newer on the PATH, as: %s\n' "$name" "$name" "$oldest" "${*:4}" >&2
     exit 1
   fi
   mkdir -p target/tools
-  ln -sf "$home"/conda/node/bin/{node,npm,npx} target/tools
+  for program in "${@:4}"; do ln -sf "$folder/bin/$program" target/tools; done
 }
 
 provide() {
@@ -49,13 +49,14 @@ provide() {
     cargo-deny) version=0.20 oldest=0.19 ;;
     cargo-llvm-cov) version=0.8.5 oldest=0.8.5 ;;
     # A later one may need a newer Rust to compile.
-    cargo-nextest) version=0.9.131 oldest=0.9.131 range='=' ;;
+    cargo-nextest) version=0.9.132 oldest=0.9.132 range='=' ;;
     lychee) version=0.23.0 oldest=0.23.0 pin='==' range='=' ;;
     # What these three write is part of the package, so every builder gets the same versions.
     cargo-bundle-licenses) version=5.0.0 oldest=5.0.0 pin='==' range='=' ;;
     mdbook) version=0.5.2 oldest=0.5.2 pin='==' range='=' ;;
     mdbook-mermaid) version=0.17.0 oldest=0.17.0 pin='==' range='=' ;;
-    node) provide_node; return ;;
+    node) runtime Node.js nodejs 26 node npm npx; return ;;
+    python) runtime Python python 3.15 python3; return ;;
     *) usage ;;
   esac
   if fits "$name" "$oldest"; then return; fi

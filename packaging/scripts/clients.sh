@@ -2,7 +2,7 @@
 # The Python and JavaScript packages, the PIN page, and the scripts of the holder's page.
 #   install   what their tests and checks need, in the pinned versions
 #   python    only the Python part of that
-#   lint      linters and type checkers, whether the generated files are up to date, and whether old TypeScript reads them
+#   lint      linters and type checkers, whether the generated files are up to date, and whether a customer's TypeScript reads them
 #   build     mpin.wasm and the type declarations
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -36,12 +36,19 @@ case ${1:-} in
       tsc --project tsconfig.json
       eslint --config "$tools/eslint.config.js" --max-warnings 0 .
     )
-    "$home/bin/ruff" check --no-cache tests/compat tests/outside tests/system/any_hsm tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
+    "$home/bin/ruff" check --no-cache --target-version py315 tests/compat tests/outside tests/system/logins
+    # These need Debian's modules, and so its Python.
+    "$home/bin/ruff" check --no-cache --target-version py311 tests/system/any_hsm tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
     cd clients/python
-    sources=(src tests "$root/tests/system/packages" "$root"/packaging/scripts/*.py "$root/docs/examples/login")
+    sources=(src tests "$root/tests/system/packages" "$root/docs/examples/login")
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
     "$home/bin/ruff" check --no-cache --config pyproject.toml "${sources[@]}"
     "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
+    # These scripts also run on the Python of Debian 12, where `make test` and `make package` install no other.
+    scripts=("$root"/packaging/scripts/*.py)
+    "$home/bin/ruff" format --no-cache --config pyproject.toml --target-version py311 --check "${scripts[@]}"
+    "$home/bin/ruff" check --no-cache --config pyproject.toml --target-version py311 "${scripts[@]}"
+    "$home/bin/mypy" --cache-dir "$home/mypy" --python-version 3.11 "${scripts[@]}"
     # The benchmark is checked apart, because its modules may have the names of others.
     bench=$root/tests/benches/interfaces
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "$bench"

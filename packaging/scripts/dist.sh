@@ -40,9 +40,10 @@ tar -c -C "$work/source" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" 
 tar -xzf "$out/dta-$version.tar.gz" -C "$work"
 clients=$work/dta-$version/clients
 packaging/scripts/clients.sh python
-python=$PWD/target/clients/bin/python
+packaging/scripts/ci-tools.sh node
+python=$PWD/target/clients/bin/python tools=$PWD/target/tools
 (cd "$clients/python" && "$python" -B -c 'import sys, flit_core.buildapi as flit; flit.build_wheel(sys.argv[1])' "$out")
-(cd "$clients/javascript" && npm pack --offline --ignore-scripts --silent --pack-destination "$out" >/dev/null)
+(cd "$clients/javascript" && PATH=$tools:$PATH npm pack --offline --ignore-scripts --silent --pack-destination "$out" >/dev/null)
 
 # A holder must not get the page from a D-TA's operator, so the Debian package does not have it.
 packaging/scripts/wasm.sh holder >&2

@@ -57,7 +57,6 @@ for_package() {
 
 for_dist() {
   for_package
-  need npm
 }
 
 for_program() {
@@ -98,7 +97,6 @@ for_bench() {
   for_book
   need postgresql has_postgres
   need chromium-headless-shell
-  need nodejs has node
   need strace
   need time any_file /usr/bin/time
 }
@@ -141,10 +139,6 @@ for_long-tests() {
   need xvfb has Xvfb
   need python3-gi /usr/bin/python3 -c 'import gi'
   need gir1.2-webkit2-4.1 /usr/bin/python3 -c 'import gi; gi.require_version("WebKit2", "4.1")'
-
-  # For the API on Spring Security.
-  need default-jdk-headless has javac
-  need maven has mvn
 
   # For the compose files and the manifest. Compose calls Docker's client, which talks to Podman.
   for package in docker-compose catatonit iptables; do need "$package"; done

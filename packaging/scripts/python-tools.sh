@@ -3,7 +3,11 @@
 #   python-tools.sh FILE FOLDER
 set -euo pipefail
 pinned=$1 home=$2
-if cmp -s "$pinned" "$home/pinned"; then exit 0; fi
+root=$(cd "$(dirname "$0")/../.." && pwd)
+PATH=$root/target/tools:$PATH
+# conda.py is what installs our Python, so it runs on the machine's own.
+[ "$pinned" -ef "$root/tests/conda.txt" ] || "$root/packaging/scripts/ci-tools.sh" python
+if cmp -s "$pinned" "$home/pinned" && [ "$("$home/bin/python" --version)" = "$(python3 --version)" ]; then exit 0; fi
 
 echo "installing: $pinned into $home"
 python3 -m venv --clear "$home"

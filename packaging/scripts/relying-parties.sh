@@ -7,8 +7,10 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 export PATH=$PWD/target/oauth2-proxy/bin:$PATH no_proxy="localhost,127.0.0.1,${no_proxy:-}"
 
-python3 -m venv target/authlib
-target/authlib/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/authlib.txt
+# The Go, Maven and Java of Debian 12 are too old.
+hash go mvn || { printf 'error: Go or Maven is missing\ntry: put Go 1.27, and Maven 3.10 with Java 25, on the PATH\n' >&2; exit 1; }
+
+packaging/scripts/python-tools.sh tests/authlib.txt target/authlib
 command -v oauth2-proxy >/dev/null || micromamba create --yes --quiet --prefix "$PWD/target/oauth2-proxy" -c conda-forge oauth2-proxy ||
   { printf 'error: oauth2-proxy is missing\ntry: put it, or micromamba, on the PATH\n' >&2; exit 1; }
 
@@ -24,17 +26,14 @@ from_conda() {
 from_conda kubernetes kubernetes-server=1.34.3 etcd=3.4.16
 # Debian 12 has Firefox, but not its WebDriver server.
 from_conda geckodriver geckodriver=0.37.1
-# The Go of Debian 12 is too old for go-oidc.
-from_conda go-compiler go-nocgo=1.26.3
 CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
-  target/go-compiler/bin/go build -C tests/outside -buildvcs=false -modcacherw -o "$PWD/target/go/terminal"
+  go build -C tests/outside -buildvcs=false -modcacherw -o "$PWD/target/go/terminal"
 CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
-  target/go-compiler/bin/go build -C docs/examples/go -buildvcs=false -modcacherw -o "$PWD/target/go/client-share"
+  go build -C docs/examples/go -buildvcs=false -modcacherw -o "$PWD/target/go/client-share"
 for pom in tests/outside/spring-boot-{3,4}/pom.xml; do
   mvn --batch-mode --quiet --file "$pom" -Dmaven.repo.local="$PWD/target/maven" package
 done
-python3 -m venv target/mcp
-target/mcp/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/outside/requirements.txt
+packaging/scripts/python-tools.sh tests/outside/requirements.txt target/mcp
 packaging/scripts/last-release.sh
 packaging/scripts/wasm.sh holder
 
