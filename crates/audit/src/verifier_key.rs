@@ -302,7 +302,7 @@ fn spki(point: &[u8; 65]) -> Vec<u8> {
 /// `SEQUENCE { INTEGER r, INTEGER s }`, each in its shortest form.
 fn ecdsa_der(raw: &[u8; 64]) -> Vec<u8> {
     let mut body = Vec::with_capacity(70);
-    for half in raw.chunks_exact(32) {
+    for half in raw.as_chunks::<32>().0 {
         let zeros = half.iter().take_while(|byte| **byte == 0).count().min(31);
         let digits = &half[zeros..];
         let padding = usize::from(digits[0] >= 0x80);

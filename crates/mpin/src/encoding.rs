@@ -215,7 +215,7 @@ fn extend<const N: usize>(out: &mut Vec<u8>, mut bytes: [u8; N]) {
 
 /// Swaps the halves `c0` and `c1` of both coordinates of a G2 point.
 fn swap_halves(mut bytes: [u8; 192]) -> [u8; 192] {
-    for coordinate in bytes.chunks_exact_mut(96) {
+    for coordinate in bytes.as_chunks_mut::<96>().0 {
         let (first, second) = coordinate.split_at_mut(48);
         first.swap_with_slice(second);
     }
@@ -281,11 +281,8 @@ fn infinity_or_malformed(bytes: &[u8], flags: u8) -> DecodeError {
 fn check_field_elements(bytes: &[u8], first_byte: u8) -> Result<(), DecodeError> {
     let (first, rest) = bytes.split_at(48);
     let first_fits = (first_byte, &first[1..]) < (FIELD_MODULUS[0], &FIELD_MODULUS[1..]);
-    if !first_fits
-        || rest
-            .chunks_exact(48)
-            .any(|element| element >= &FIELD_MODULUS[..])
-    {
+    let (others, _) = rest.as_chunks::<48>();
+    if !first_fits || others.iter().any(|element| element >= &FIELD_MODULUS) {
         return Err(DecodeError::Coordinate);
     }
     Ok(())

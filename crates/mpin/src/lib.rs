@@ -77,3 +77,7 @@ pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
 pub use unchecked_permit::UncheckedPermit;
+
+// Only the benchmark uses it, but an optional dependency cannot be a dev-dependency.
+#[cfg(feature = "bench")]
+use criterion as _;

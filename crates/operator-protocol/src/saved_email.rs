@@ -1,8 +1,7 @@
 //! Extracts the texts from an email that somebody has saved whole, with its headers.
 
 use base::text::{self, ZeroizingText};
-use mail_parser::decoders::html::html_to_text;
-use mail_parser::{Message, MessageParser, PartType};
+use mail_parser::{MessageParser, MessagePart, PartKind, html_to_text};
 
 /// A text with more parts is not taken apart. Each level of nesting needs one, so this bounds the depth too.
 const MAX_MIME_PARTS: usize = 200;
@@ -30,23 +29,25 @@ impl EmailParts {
             && types <= MAX_MIME_PARTS
             && let Some(email) = MessageParser::default().parse(text.trim_start())
         {
-            parts.add(&email);
+            email.parts().for_each(|part| parts.add(part));
         }
 
         parts
     }
 
-    fn add(&mut self, email: &Message<'_>) {
-        for part in &email.parts {
-            match &part.body {
-                PartType::Text(text) => self.plain.push(text.to_string().into()),
-                PartType::Html(html) => self.html.push(html_to_text(html).into()),
-                PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
-                    self.plain.extend(text::decode_lossy(bytes));
-                }
-                PartType::Message(forwarded) => self.add(forwarded),
-                PartType::Multipart(_) => {}
+    fn add(&mut self, part: MessagePart<'_>) {
+        match part.kind() {
+            PartKind::Text => self
+                .plain
+                .extend(part.text().map(|text| text.into_owned().into())),
+            PartKind::Html => self
+                .html
+                .extend(part.text().map(|html| html_to_text(&html).into())),
+            PartKind::Binary | PartKind::InlineBinary => {
+                self.plain.extend(text::decode_lossy(&part.decoded()));
             }
+            // The parts inside these are listed too.
+            PartKind::Multipart | PartKind::Message(_) => {}
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The console's pages. `maud` escapes every value that is not `Markup`, and keeps it otherwise as it is, so a form
+//! The console's pages. `maud` escapes every value that is not `Html`, and keeps it otherwise as it is, so a form
 //! sends back exactly what it was filled with. Text that no rule has checked is shown without its invisible characters.
 
 pub(crate) mod administration;
@@ -25,7 +25,7 @@ use login_server::portal_protocol::HTML;
 use login_server::verifier::VerifierStatus;
 use login_server::verifier::operator::{InvitationOutcome, InvitationView, UserView};
 use login_server::verifier::status_text::{key_theft_alarm, rollback_alarm, unknown_request};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
 use server_support::http::{BufferedResponse, reply};
@@ -279,7 +279,7 @@ impl PageContext<'_> {
         self.page(200, &user.name, content)
     }
 
-    fn sessions(&self, user_view: &UserView, sessions: &[SessionView], may_end: bool) -> Markup {
+    fn sessions(&self, user_view: &UserView, sessions: &[SessionView], may_end: bool) -> Html {
         let user = &user_view.user;
         let row = |session: &SessionView| {
             let place = session_place(session);
@@ -336,10 +336,10 @@ impl PageContext<'_> {
         self.page(found.map_or(409, |_| 200), "Events", content)
     }
 
-    fn actions_on(&self, user_view: &UserView) -> Markup {
+    fn actions_on(&self, user_view: &UserView) -> Html {
         let user = &user_view.user;
         let form =
-            |path, fields: Markup| self.form(path, html! { (hidden_user_fields(user)) (fields) });
+            |path, fields: Html| self.form(path, html! { (hidden_user_fields(user)) (fields) });
 
         if user.is_disabled() {
             if !self.is_admin && user_view.disabled_by_help_desk != Some(true) {
@@ -464,7 +464,7 @@ impl PageContext<'_> {
         self.page(200, "The change was made", content)
     }
 
-    fn form(&self, path: &str, fields: Markup) -> Markup {
+    fn form(&self, path: &str, fields: Html) -> Html {
         html! {
             form method="post" action=(path) {
                 (hidden("token", &self.csrf_token.0))
@@ -474,7 +474,7 @@ impl PageContext<'_> {
         }
     }
 
-    fn page(&self, status: u16, title: &str, content: Markup) -> BufferedResponse {
+    fn page(&self, status: u16, title: &str, content: Html) -> BufferedResponse {
         let item = |path: &str, name: &str| {
             let current = if path == self.path {
                 Some("page")
@@ -513,11 +513,11 @@ fn section_of(path: &str) -> Option<&'static str> {
     }
 }
 
-fn unknown_requests(findings: &login::dta_logs::DtaLogFindings) -> Markup {
+fn unknown_requests(findings: &login::dta_logs::DtaLogFindings) -> Html {
     html! { ul { @for request in &findings.unknown { li { (unknown_request(request)) } } } }
 }
 
-fn page(status: u16, title: &str, links: Markup, content: Markup) -> BufferedResponse {
+fn page(status: u16, title: &str, links: Html, content: Html) -> BufferedResponse {
     let title = strip_invisible(title);
     let whole = html! {
         (DOCTYPE)
@@ -535,7 +535,7 @@ fn page(status: u16, title: &str, links: Markup, content: Markup) -> BufferedRes
     reply(status, HTML, whole.into_string().into(), None)
 }
 
-fn invitation(one: &InvitationView, by_mail: bool) -> Markup {
+fn invitation(one: &InvitationView, by_mail: bool) -> Html {
     let whom = user_link(&one.name);
     let until = format_time(one.expires);
     let Some(url) = &one.url else {
@@ -546,7 +546,8 @@ fn invitation(one: &InvitationView, by_mail: bool) -> Markup {
     let code = QrCode::new(&url.0).map(|code| code.render::<svg::Color<'_>>().build());
     let code = code.unwrap_or_default();
     // The only markup that `maud` has not made. It has nothing but the library's rectangles.
-    let picture = PreEscaped(&code[code.find("<svg").unwrap_or_default()..]);
+    let picture =
+        Html::from_already_escaped(code[code.find("<svg").unwrap_or_default()..].to_owned());
 
     html! {
         @if by_mail {
@@ -567,7 +568,7 @@ fn invitation(one: &InvitationView, by_mail: bool) -> Markup {
 }
 
 /// The user's mail address, and who gave it at the console.
-fn address_with_source(user_view: &UserView) -> Markup {
+fn address_with_source(user_view: &UserView) -> Html {
     html! {
         @if let Some(address) = &user_view.user.email { (address) }
         @if let Some(source) = user_view.address_source() {
@@ -626,12 +627,12 @@ fn session_device(session: &SessionView, owner: &UserView) -> String {
 }
 
 /// A reload would send a refused form again, so its page has this link.
-fn current_state_link(address: &str) -> Markup {
+fn current_state_link(address: &str) -> Html {
     html! { p { a href=(address) { "See how it is now" } } }
 }
 
 /// A list, so that a screen reader gets the figures and a narrow screen can wrap it.
-fn chart(days: &[DailyLoginCounts]) -> Markup {
+fn chart(days: &[DailyLoginCounts]) -> Html {
     let most = days
         .iter()
         .map(|day| day.logins + day.wrong_pins)
@@ -673,9 +674,9 @@ fn chart(days: &[DailyLoginCounts]) -> Markup {
 fn table(
     name: &str,
     titles: &[&str],
-    rows: impl Iterator<Item = Vec<Markup>>,
+    rows: impl Iterator<Item = Vec<Html>>,
     if_empty: &str,
-) -> Markup {
+) -> Html {
     let rows = Vec::from_iter(rows);
     html! {
         @if rows.is_empty() {
@@ -691,15 +692,19 @@ fn table(
     }
 }
 
+fn is_empty(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
+}
+
 /// Leaves out the facts that are empty.
-fn facts<const N: usize>(all: [(&str, Markup); N]) -> Markup {
+fn facts<const N: usize>(all: [(&str, Html); N]) -> Html {
     html! {
-        dl.facts { @for (what, fact) in all { @if !fact.0.is_empty() { dt { (what) } dd { (fact) } } } }
+        dl.facts { @for (what, fact) in all { @if !is_empty(&fact) { dt { (what) } dd { (fact) } } } }
     }
 }
 
 /// `more` has further fields.
-fn search(text: &str, more: Markup) -> Markup {
+fn search(text: &str, more: Html) -> Html {
     html! {
         form role="search" action="/users" {
             label { "Name or email address" input type="search" name="q" value=(text); }
@@ -725,24 +730,24 @@ impl BadgeColour {
     }
 }
 
-fn badge(tone: BadgeColour, text: &str) -> Markup {
+fn badge(tone: BadgeColour, text: &str) -> Html {
     html! { span.badge.notice[tone == BadgeColour::Notice].bad[tone == BadgeColour::Error] { (strip_invisible(text)) } }
 }
 
-fn user_link(name: &str) -> Markup {
+fn user_link(name: &str) -> Html {
     html! { a href=(user_url(name)) { (strip_invisible(name)) } }
 }
 
-fn group_link(group: &str) -> Markup {
+fn group_link(group: &str) -> Html {
     html! { a href=(group_url(group)) { (strip_invisible(group)) } }
 }
 
-fn comma_separated(all: &[String], show: fn(&str) -> Markup) -> Markup {
+fn comma_separated(all: &[String], show: fn(&str) -> Html) -> Html {
     html! { @for (at, one) in all.iter().enumerate() { @if at > 0 { ", " } (show(one)) } }
 }
 
 /// The fields for the name, the full name and the email address, filled with these values.
-fn person_fields([name, full_name, email]: [&str; 3]) -> Markup {
+fn person_fields([name, full_name, email]: [&str; 3]) -> Html {
     html! {
         (input("name", "User name", name, FieldRequirement::Required))
         (input("full_name", "Full name", full_name, FieldRequirement::Optional))
@@ -756,33 +761,33 @@ enum FieldRequirement {
     Optional,
 }
 
-fn input(name: &str, label: &str, value: &str, requirement: FieldRequirement) -> Markup {
+fn input(name: &str, label: &str, value: &str, requirement: FieldRequirement) -> Html {
     html! { label { (label) input name=(name) value=(value) autocomplete="off" required[requirement == FieldRequirement::Required]; } }
 }
 
 /// An empty field that is required, and for which the browser suggests these values.
-fn input_with_suggestions(name: &str, label: &str, values: &[String]) -> Markup {
+fn input_with_suggestions(name: &str, label: &str, values: &[String]) -> Html {
     html! { label { (label) input name=(name) list=(name) autocomplete="off" required; } (suggestions(name, values)) }
 }
 
-fn suggestions<'v>(id: &str, values: impl IntoIterator<Item = &'v String>) -> Markup {
+fn suggestions<'v>(id: &str, values: impl IntoIterator<Item = &'v String>) -> Html {
     html! { datalist id=(id) { @for value in values.into_iter().take(MAX_SUGGESTIONS) { option value=(value) {} } } }
 }
 
-fn checkbox(name: &str, label: &str, is_set: bool) -> Markup {
+fn checkbox(name: &str, label: &str, is_set: bool) -> Html {
     html! { label.tick { input type="checkbox" name=(name) checked[is_set]; (label) } }
 }
 
-fn alert(mistake: Option<&str>) -> Markup {
+fn alert(mistake: Option<&str>) -> Html {
     html! { @if let Some(mistake) = mistake { p id="message" role="alert" { (format_reason(mistake)) } } }
 }
 
 /// The fields by which a form names this very user.
-fn hidden_user_fields(user: &User) -> Markup {
+fn hidden_user_fields(user: &User) -> Html {
     html! { (hidden("name", &user.name)) (hidden("sub", &user.id.to_string())) }
 }
 
-fn hidden(name: &str, value: &str) -> Markup {
+fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 

@@ -38,7 +38,7 @@ fn child() {
         for writer in 0..4 {
             let log = &log;
             scope.spawn(move || {
-                for number in 0.. {
+                for number in 0..u64::MAX {
                     let number = recovered_number(recovered.size, writer, number);
                     let receipt = log.append_blocking(client_share(number)).unwrap();
                     println!("> {} {number} <", receipt.index);

@@ -611,7 +611,7 @@ fn child() {
     let (log, _) = AuditLog::open(Path::new(&directory), &node.key, options).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 log.append_blocking(client_share(number)).unwrap();
             }
         });

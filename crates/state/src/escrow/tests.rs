@@ -301,7 +301,9 @@ fn no_file_holds_an_escrow_to_a_dismissed_recovery_quorum() {
             .max_by_key(|text| text.len());
         longest
             .unwrap()
-            .chunks_exact(32)
+            .as_chunks::<32>()
+            .0
+            .iter()
             .map(Vec::from)
             .collect::<Vec<_>>()
     };

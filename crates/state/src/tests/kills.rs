@@ -57,7 +57,7 @@ fn child() {
 fn rotate(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
-    for generation in state.generation().unwrap().. {
+    for generation in state.generation().unwrap()..u64::MAX {
         let made = if generation % 2 == 1 {
             let made = state.rotate_master_key(&key, &bank, None, now());
             made.unwrap().generation
@@ -75,7 +75,7 @@ fn revoke(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
     let mut held = state.revocations(&key).unwrap();
-    for generation in state.generation().unwrap().. {
+    for generation in state.generation().unwrap()..u64::MAX {
         let after = (generation % 2 == 1).then_some(RevocationRecord {
             requested: None,
             from: 20_000,
@@ -112,7 +112,7 @@ fn change_hsms(state: &mut StateDir, world: &TestKeyMaterial) {
 fn add_signing_keys(state: &mut StateDir, world: &TestKeyMaterial) {
     let key = world.key();
     let bank = bank();
-    for number in state.generation().unwrap().. {
+    for number in state.generation().unwrap()..u64::MAX {
         let new = signing_key(u32::try_from(number).unwrap());
         let made = state.add_signing_key(&key, &bank, new, now());
         done(made.unwrap().generation);

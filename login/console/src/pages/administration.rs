@@ -7,7 +7,7 @@ use login::{MINUTE, SecretText, User};
 use login_server::verifier::administration::{AppCredentials, AppDetails, UserChangeResponse};
 use login_server::verifier::help_desk::NEEDS_PIN_STATUS;
 use login_server::verifier::operator::UserView;
-use maud::{Markup, html};
+use maud::{Html, html};
 use server_support::http::BufferedResponse;
 
 use super::app_form::{AppForm, FormSuggestions};
@@ -40,7 +40,7 @@ impl PageContext<'_> {
     // --- Users and groups
 
     /// A part of the user's page.
-    pub(super) fn admin_section(&self, user: &User, groups: &[String]) -> Markup {
+    pub(super) fn admin_section(&self, user: &User, groups: &[String]) -> Html {
         let row = |group: &String| {
             vec![
                 group_link(group),
@@ -67,7 +67,7 @@ impl PageContext<'_> {
     }
 
     /// The warning that is shown wherever somebody is about to change a user's groups.
-    pub(super) fn import_warning(&self) -> Markup {
+    pub(super) fn import_warning(&self) -> Html {
         html! {
             @if let Some(time) = self.groups_imported_at {
                 p.warn {
@@ -140,7 +140,7 @@ impl PageContext<'_> {
     }
 
     /// `way_back` has the fields that lead to another page than the user's afterwards.
-    pub(super) fn leave_group_form(&self, user: &User, group: &str, way_back: Markup) -> Markup {
+    pub(super) fn leave_group_form(&self, user: &User, group: &str, way_back: Html) -> Html {
         let fields = html! {
             (hidden_user_fields(user))
             (hidden("group", group))
@@ -256,15 +256,15 @@ impl PageContext<'_> {
 }
 
 /// The fields by which a form names the application as its page has shown it.
-fn hidden_app_fields(shown: &AppDetails) -> Markup {
+fn hidden_app_fields(shown: &AppDetails) -> Html {
     html! { (hidden("id", &shown.app.id)) (hidden("seen", &shown.version)) }
 }
 
-pub(super) fn app_link(app: &RegisteredApp) -> Markup {
+pub(super) fn app_link(app: &RegisteredApp) -> Html {
     html! { a href=(app_url(&app.id)) { (app.title()) } }
 }
 
-fn warning_list(warnings: &[String]) -> Markup {
+fn warning_list(warnings: &[String]) -> Html {
     // The verifier names a setting by its key, and the form by its label.
     let labelled = |warning: &str| {
         let (place, doubt) = warning.split_once("`: ")?;

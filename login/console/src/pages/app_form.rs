@@ -4,7 +4,7 @@ use login::administration::AppSettingsPatch;
 use login::applications::FormParams;
 use login::name_normalisation::strip_invisible;
 use login::settings::RegisteredApp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use server_support::http::BufferedResponse;
 
@@ -97,7 +97,7 @@ impl PageContext<'_> {
         form: &AppForm<'_>,
         existing: &FormSuggestions,
         mistake: Option<&str>,
-    ) -> Markup {
+    ) -> Html {
         let labelled = mistake.map(app_fields::with_labels);
         let mistake = labelled.as_deref();
 
@@ -136,7 +136,7 @@ fn field(
     }: &AppFormField,
     value: &Value,
     existing: &FormSuggestions,
-) -> Markup {
+) -> Html {
     let items = value.as_array().map_or(&[][..], Vec::as_slice);
     let lines = Vec::from_iter(items.iter().filter_map(Value::as_str));
     let hint = html! { @if !hint.is_empty() { small { (hint) } } };
@@ -184,7 +184,7 @@ fn field(
     }
 }
 
-fn cell(row: &str, RuleColumn { key, label, .. }: &RuleColumn, rule: &Value) -> Markup {
+fn cell(row: &str, RuleColumn { key, label, .. }: &RuleColumn, rule: &Value) -> Html {
     let value = rule[key].as_str().unwrap_or_default();
     let list = ["group", "resource"].contains(key).then_some(key);
     html! { label { (label) input name={ (row) "." (key) } value=(value) autocomplete="off" list=[list]; } }

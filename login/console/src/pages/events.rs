@@ -7,7 +7,7 @@ use login::email::format_time;
 use login::ids::UserId;
 use login::name_normalisation::strip_invisible;
 use login::{LoginEvent, UserChanges};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::{PageContext, describe_device, short_id, table, user_link};
@@ -17,7 +17,7 @@ const UNDOES: &str = " This undid a change that was made elsewhere.";
 
 impl PageContext<'_> {
     /// Newest first.
-    pub(super) fn event_table(&self, events: &[LoginEvent], if_empty: &str) -> Markup {
+    pub(super) fn event_table(&self, events: &[LoginEvent], if_empty: &str) -> Html {
         let row = |event: &LoginEvent| {
             vec![
                 html! { (format_time(event.at)) },
@@ -29,7 +29,7 @@ impl PageContext<'_> {
         table("Events", &["Time", "Event", "From"], rows, if_empty)
     }
 
-    fn describe_event(&self, event: &LoginEvent) -> Markup {
+    fn describe_event(&self, event: &LoginEvent) -> Html {
         let Some(sentence) = event.sentence() else {
             return html! { (event.what) " " (event.user) };
         };

@@ -6,7 +6,7 @@ use base::plural::pluralise;
 use login::User;
 use login::applications::FormParams;
 use login::name_normalisation::strip_invisible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use server_support::http::BufferedResponse;
 
 use super::{
@@ -50,7 +50,7 @@ impl<'a> MemberListPosition<'a> {
         )
     }
 
-    fn hidden_fields(self) -> Markup {
+    fn hidden_fields(self) -> Html {
         html! { (hidden("from", "group")) (hidden("q", self.text)) (hidden("skip", &self.skip.to_string())) }
     }
 }
@@ -70,7 +70,7 @@ impl PageContext<'_> {
         &self,
         group: &str,
         list: &MemberList<'_>,
-        opens: Markup,
+        opens: Html,
         names: &[String],
     ) -> BufferedResponse {
         let position = list.position;

@@ -3,13 +3,13 @@
 use login_server::verifier::VerifierStatus;
 use login_server::verifier::degraded::VerifierConditionKind;
 use login_server::verifier::health::{HealthLevel, HealthTopic};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::lineage::TO_REVIEW_PATH;
 use super::{BadgeColour, badge};
 
 /// The help desk sees only the summaries. The causes and the remedies are for the operator.
-pub(super) fn list(status: &VerifierStatus) -> Markup {
+pub(super) fn list(status: &VerifierStatus) -> Html {
     let checks = status.checks();
     let unreviewed = HealthTopic::Degraded(Some(VerifierConditionKind::DevicesUnreviewed));
 

@@ -4,7 +4,7 @@ use login::api::DeviceView;
 use login::email::format_time;
 use login::lineage::DeviceLineage;
 use login_server::verifier::operator::UserView;
-use maud::{Markup, html};
+use maud::{Html, html};
 use server_support::http::BufferedResponse;
 
 use super::{
@@ -16,7 +16,7 @@ pub(crate) const TO_REVIEW_PATH: &str = "/to-review";
 
 impl PageContext<'_> {
     /// The part of the revocation's form that lists what ends with `lost`, and offers to keep each.
-    pub(super) fn line_of(&self, user_view: &UserView, lost: &DeviceView) -> Markup {
+    pub(super) fn line_of(&self, user_view: &UserView, lost: &DeviceView) -> Html {
         let others = DeviceLineage::new(&user_view.devices).ending_with(lost.identity, None);
         html! {
             @if !others.is_empty() {
@@ -41,7 +41,7 @@ impl PageContext<'_> {
         user_view: &UserView,
         device: &DeviceView,
         may_keep: bool,
-    ) -> Markup {
+    ) -> Html {
         let fields = html! {
             (hidden_user_fields(&user_view.user))
             (hidden("device", &device.identity.to_string()))

@@ -5,12 +5,12 @@ use login::id_tokens::JwtAlgorithm;
 use login::name_normalisation::contains_group;
 use login::settings::{ClaimRule, HelpDesk, RegisteredApp, ScopeRule};
 use login_server::verifier::administration::AppDetails;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::administration::app_link;
 use super::{BadgeColour, badge, comma_separated, group_link, table};
 
-pub(super) fn app_privileges(shown: &AppDetails) -> Markup {
+pub(super) fn app_privileges(shown: &AppDetails) -> Html {
     // Without `..`, a new setting does not compile until this page shows it.
     let RegisteredApp {
         id: _,
@@ -149,7 +149,7 @@ pub(crate) fn group_privileges(
     apps: &[RegisteredApp],
     desk: &HelpDesk,
     admin_group: Option<&str>,
-) -> Markup {
+) -> Html {
     let is_it = |other: &String| contains_group(std::slice::from_ref(other), group);
     let rules = |app: &RegisteredApp| {
         Vec::from_iter(
@@ -179,12 +179,12 @@ pub(crate) fn group_privileges(
     };
 
     html! {
-        @if !all.0.is_empty() { ul.powers { (all) } } @else { p { "No setting of the login service refers to this group." } }
+        @if !super::is_empty(&all) { ul.powers { (all) } } @else { p { "No setting of the login service refers to this group." } }
         p { "An application that reads a person's groups may give this group further rights of its own." }
     }
 }
 
-fn rules(title: &str, rules: &[ClaimRule]) -> Markup {
+fn rules(title: &str, rules: &[ClaimRule]) -> Html {
     let row = |ClaimRule { name, group, value }: &ClaimRule| {
         vec![code(name), group_link(group), code(value)]
     };
@@ -196,6 +196,6 @@ fn rules(title: &str, rules: &[ClaimRule]) -> Markup {
     }
 }
 
-fn code(text: &str) -> Markup {
+fn code(text: &str) -> Html {
     html! { code { (text) } }
 }

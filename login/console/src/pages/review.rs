@@ -12,7 +12,7 @@ use login::name_normalisation::strip_invisible;
 use login::settings::{HelpDesk, RegisteredApp};
 use login_server::verifier::administration::AppDetails;
 use login_server::verifier::operator::UserView;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use server_support::http::BufferedResponse;
 
@@ -32,13 +32,13 @@ pub(crate) const CANCEL_PATH: &str = "/cancel";
 
 pub(crate) struct ActionReview {
     sentence: String,
-    details: Markup,
+    details: Html,
     /// The version of the user or the application that the details describe.
     version: Option<String>,
 }
 
 impl ActionReview {
-    fn new(sentence: String, details: Markup) -> Self {
+    fn new(sentence: String, details: Html) -> Self {
         Self {
             sentence,
             details,
@@ -74,7 +74,7 @@ impl PageContext<'_> {
     }
 
     /// The button that carries out the pending action with this ticket.
-    fn pending_action_form(&self, ticket: &SecretText, seen: Option<&str>, label: &str) -> Markup {
+    fn pending_action_form(&self, ticket: &SecretText, seen: Option<&str>, label: &str) -> Html {
         let fields = html! {
             (hidden("ticket", &ticket.0))
             @if let Some(version) = seen { (hidden("seen", version)) }
@@ -94,7 +94,7 @@ pub(crate) fn with_ticket(path: &str, ticket: &str) -> String {
     format!("{path}?ticket={}", url_encode(ticket))
 }
 
-pub(super) fn pin_links(ticket: &SecretText) -> Markup {
+pub(super) fn pin_links(ticket: &SecretText) -> Html {
     html! {
         div.actions {
             a href=(with_ticket(CONFIRM_PATH, &ticket.0)) { "Type my PIN" }
@@ -277,7 +277,7 @@ pub(crate) fn for_remove_app(shown: &AppDetails) -> ActionReview {
 }
 
 /// Enough to tell the user from another with a similar name.
-fn user_summary(user_view: &UserView) -> Markup {
+fn user_summary(user_view: &UserView) -> Html {
     let user = &user_view.user;
     facts([
         (
@@ -292,7 +292,7 @@ fn user_summary(user_view: &UserView) -> Markup {
     ])
 }
 
-fn help_desk_warnings(user_view: &UserView) -> Markup {
+fn help_desk_warnings(user_view: &UserView) -> Html {
     let name = strip_invisible(&user_view.user.name);
     let warnings = user_view.through_help_desk();
     html! {
@@ -308,7 +308,7 @@ fn help_desk_warnings(user_view: &UserView) -> Markup {
     }
 }
 
-fn changed_settings(old: &RegisteredApp, terms: &AppSettingsPatch) -> Markup {
+fn changed_settings(old: &RegisteredApp, terms: &AppSettingsPatch) -> Html {
     let old = json!(old);
     let changes = differences(app_fields::fields().filter_map(|field| {
         let new = terms.get(field.key)?;
@@ -346,7 +346,7 @@ fn display_value(field: &AppFormField, value: &Value) -> Value {
 }
 
 /// A table of the fields whose old and new values differ.
-fn differences(fields: impl IntoIterator<Item = (&'static str, Value, Value)>) -> Markup {
+fn differences(fields: impl IntoIterator<Item = (&'static str, Value, Value)>) -> Html {
     let changed = fields.into_iter().filter(|(_, old, new)| old != new);
     let rows = changed.map(|(what, old, new)| vec![html! { (what) }, value(&old), value(&new)]);
     super::table(
@@ -357,7 +357,7 @@ fn differences(fields: impl IntoIterator<Item = (&'static str, Value, Value)>) -
     )
 }
 
-fn value(value: &Value) -> Markup {
+fn value(value: &Value) -> Html {
     html! {
         @match value {
             _ if is_empty_value(value) => em { "nothing" },

@@ -6,7 +6,7 @@ use login::help_desk::UserDetails;
 use login::name_normalisation::strip_invisible;
 use login::{DeviceState, UserFilter, UserStatusFilter};
 use login_server::verifier::operator::UserView;
-use maud::{Markup, html};
+use maud::{Html, html};
 use server_support::http::BufferedResponse;
 
 use super::{BadgeColour, NO_EMAIL, PageContext, badge, search, table, url_encode, user_link};
@@ -128,7 +128,7 @@ impl PageContext<'_> {
     }
 }
 
-fn row(UserView { user, devices, .. }: &UserView) -> Vec<Markup> {
+fn row(UserView { user, devices, .. }: &UserView) -> Vec<Html> {
     let count = |state: DeviceState| devices.iter().filter(|one| one.state == state).count();
     let locked = count(DeviceState::Locked);
     let shown = UserDetails::from_user(user);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use auditor::report::{ActivityByDay, ActivityMetric, DailyActivity, ReportFacts, sum};
 use base::plural::pluralise;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::chart::{ChartStrip, chart};
 use super::html::table;
@@ -15,12 +15,12 @@ const MAX_CHARTS: usize = 12;
 const UNSIGNED: &str = "refused before authentication";
 
 /// The chart of all customers together.
-pub(super) fn overview(days: &[String], facts: &ReportFacts) -> Markup {
+pub(super) fn overview(days: &[String], facts: &ReportFacts) -> Html {
     served_chart("Each day, all customers", days, &facts.by_day())
 }
 
 /// A table of the customers, and charts of the busiest.
-pub(super) fn customers(days: &[String], facts: &ReportFacts) -> Markup {
+pub(super) fn customers(days: &[String], facts: &ReportFacts) -> Html {
     let mut customers: Vec<_> = facts.customers.iter().collect();
     // Busiest first, then by name.
     customers
@@ -55,7 +55,7 @@ pub(super) fn customers(days: &[String], facts: &ReportFacts) -> Markup {
 }
 
 /// A chart of the refusals, and their numbers by problem.
-pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Markup {
+pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Html {
     let strips = [
         strip(ActivityMetric::REFUSED, &facts.by_day()),
         ChartStrip {
@@ -87,7 +87,7 @@ pub(super) fn refusals(days: &[String], facts: &ReportFacts) -> Markup {
 }
 
 /// A table of the days on which anything was issued or refused.
-pub(super) fn each_day(days: &[String], facts: &ReportFacts) -> Markup {
+pub(super) fn each_day(days: &[String], facts: &ReportFacts) -> Html {
     let mut head = table_head("day");
     head.push(UNSIGNED);
 
@@ -114,7 +114,7 @@ pub(super) fn each_day(days: &[String], facts: &ReportFacts) -> Markup {
 }
 
 /// The chart of the requests that the D-TA served.
-fn served_chart(title: &str, days: &[String], issued: &[DailyActivity]) -> Markup {
+fn served_chart(title: &str, days: &[String], issued: &[DailyActivity]) -> Html {
     chart(
         title,
         days,
@@ -145,6 +145,6 @@ fn row(first: &str, count: impl Fn(ActivityMetric) -> u64) -> Vec<String> {
     [first.to_owned()].into_iter().chain(counts).collect()
 }
 
-fn left_out(count: u64) -> Markup {
+fn left_out(count: u64) -> Html {
     html! { @if count > 0 { p { "These rows leave out " (count) " more." } } }
 }

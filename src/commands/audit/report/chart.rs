@@ -2,7 +2,7 @@
 //! see as a million permits. The chart needs no script, font or colour.
 
 use auditor::report::sum;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::html::UntrustedText;
 
@@ -24,7 +24,7 @@ const MAX_BAR_HEIGHT: f64 = 36.0;
 const GAP: f64 = 10.0;
 
 /// Draws a strip for each kind that occurred on these days (`YYYY-MM-DD`), and names the other kinds below.
-pub(super) fn chart(title: &str, days: &[String], strips: &[ChartStrip]) -> Markup {
+pub(super) fn chart(title: &str, days: &[String], strips: &[ChartStrip]) -> Html {
     let (drawn, empty): (Vec<_>, Vec<_>) = strips.iter().partition(|strip| strip.peak() > 0);
     if drawn.is_empty() {
         return html! { p.none { (UntrustedText(title)) ": none." } };
@@ -68,7 +68,7 @@ impl ChartStrip {
         format!("{}: {all} in all, at most {peak} a day", self.name)
     }
 
-    fn draw(&self, days: &[String], floor: f64) -> Markup {
+    fn draw(&self, days: &[String], floor: f64) -> Html {
         let peak = self.peak() as f64;
         // Cap the width, so that a single day does not fill the chart.
         let width = (day_width(days.len()) * 0.8).min(48.0);

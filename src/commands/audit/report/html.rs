@@ -1,15 +1,15 @@
 //! Text and tables of the page.
 
 use audit::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 /// Text from a log or a file. `maud` escapes only markup. This type also replaces the characters that XML forbids or
 /// that change the direction of the text.
 pub(super) struct UntrustedText<'a>(pub(super) &'a str);
 
-impl Render for UntrustedText<'_> {
-    fn render_to(&self, page: &mut String) {
-        page.push_str(&base::html::escape(self.0));
+impl ToHtml for UntrustedText<'_> {
+    fn append_html_to(&self, page: &mut Output) {
+        page.push_already_escaped(&base::html::escape(self.0));
     }
 }
 
@@ -26,7 +26,7 @@ pub(super) fn format_duration(from: Timestamp, to: Timestamp) -> String {
 }
 
 /// A table whose cells come from the log. Without rows it shows `when_empty`.
-pub(super) fn table(head: &[&str], rows: &[Vec<String>], when_empty: &str) -> Markup {
+pub(super) fn table(head: &[&str], rows: &[Vec<String>], when_empty: &str) -> Html {
     html! {
         @if !rows.is_empty() {
             table {

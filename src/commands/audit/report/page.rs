@@ -6,7 +6,7 @@ use auditor::report::{
     ReportFacts, ReportSection, format_time, sum,
 };
 use base::plural::pluralise;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::super::ended_log::EndedLogComparison;
 use super::details::details;
@@ -15,13 +15,13 @@ use super::{activity, coverage, powers};
 use crate::VERSION;
 
 /// `maud` cannot write `<meta/>`, which both HTML and XML accept.
-const META: PreEscaped<&str> = PreEscaped(
+const META: Html = Html::from_already_escaped_const(
     "<meta charset=\"utf-8\"/>\
      <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\"/>\
      <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>",
 );
 
-const STYLE: PreEscaped<&str> = PreEscaped(include_str!("page.css"));
+const STYLE: Html = Html::from_already_escaped_const(include_str!("page.css"));
 
 /// The page's content apart from the facts.
 pub(super) struct ReportHeading<'a> {
@@ -60,11 +60,11 @@ struct RenderedSection {
     title: &'static str,
     /// How many things the section lists. The page links to each later section that lists any.
     count: u64,
-    content: Markup,
+    content: Html,
 }
 
 impl RenderedSection {
-    fn to_html(&self) -> Markup {
+    fn to_html(&self) -> Html {
         html! { section id=(self.id) { h2 { (self.title) } (self.content) } }
     }
 }
@@ -229,7 +229,7 @@ fn sections(heading: &ReportHeading<'_>, facts: &ReportFacts) -> Vec<RenderedSec
     sections
 }
 
-fn verdict(verdict: &LogVerdict, findings: u64) -> Markup {
+fn verdict(verdict: &LogVerdict, findings: u64) -> Html {
     let found = match findings {
         0 => "There are no findings.".to_owned(),
         1 => "1 finding needs an explanation.".to_owned(),
@@ -277,7 +277,7 @@ fn verdict(verdict: &LogVerdict, findings: u64) -> Markup {
 }
 
 /// What each HSM says that it is.
-fn tokens(facts: &ReportFacts) -> Markup {
+fn tokens(facts: &ReportFacts) -> Html {
     html! {
         @for token in &facts.tokens {
             p {
@@ -292,7 +292,7 @@ fn tokens(facts: &ReportFacts) -> Markup {
 }
 
 /// The hashes and keys with which somebody else can repeat the verification.
-fn verification(heading: &ReportHeading<'_>) -> Markup {
+fn verification(heading: &ReportHeading<'_>) -> Html {
     let verifier_key = heading.verifier_key.trim().replace('\n', " ");
     html! {
         dl {
@@ -308,7 +308,7 @@ fn verification(heading: &ReportHeading<'_>) -> Markup {
 
 /// The notice that somebody has accepted a new log. It stands beside the verdict, because the log that verifies may be
 /// a rewritten one.
-fn acceptance(old: &EndedLogComparison<'_>) -> Markup {
+fn acceptance(old: &EndedLogComparison<'_>) -> Html {
     html! {
         div.verdict.accepted {
             strong { (UntrustedText(&old.headline())) }
@@ -318,7 +318,7 @@ fn acceptance(old: &EndedLogComparison<'_>) -> Markup {
 }
 
 /// The period's totals, and the chart of its days.
-fn summary_numbers(days: &[String], facts: &ReportFacts) -> Markup {
+fn summary_numbers(days: &[String], facts: &ReportFacts) -> Html {
     let by_day = facts.by_day();
     let all = |kind: ActivityMetric| sum(by_day.iter().map(kind.value_of));
     let unsigned = sum(facts.unsigned_refusals.iter().copied());
@@ -440,7 +440,7 @@ fn entry_row(entry: &ListedEntry) -> Vec<String> {
 }
 
 /// Lists entries individually. Omits the column for people if nobody took part.
-fn entry_table(mut rows: CappedRows<Vec<String>>, none: &str) -> Markup {
+fn entry_table(mut rows: CappedRows<Vec<String>>, none: &str) -> Html {
     const PEOPLE: usize = 3;
     let mut head = vec!["entry", "time", "event", "who took part", "details"];
 
@@ -454,7 +454,7 @@ fn entry_table(mut rows: CappedRows<Vec<String>>, none: &str) -> Markup {
     html! { div.entries { (capped_table(&head, &rows, none)) } }
 }
 
-fn capped_table(head: &[&str], rows: &CappedRows<Vec<String>>, none: &str) -> Markup {
+fn capped_table(head: &[&str], rows: &CappedRows<Vec<String>>, none: &str) -> Html {
     html! {
         (table(head, &rows.rows, none))
         @if rows.more > 0 {

@@ -4,7 +4,7 @@ use audit::{LoggedQuorum, Timestamp};
 use auditor::report::{
     MAX_ROWS, Power, PowerChange, PowerRow, PowerTable, QuorumDifference, format_time,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::html::UntrustedText;
@@ -74,7 +74,7 @@ pub(super) fn to_json(powers: &PowerTable) -> Value {
 }
 
 /// The table as the page shows it.
-pub(super) fn to_html(powers: &PowerTable) -> Markup {
+pub(super) fn to_html(powers: &PowerTable) -> Html {
     if !powers.has_entries {
         return html! { p.lack { "Unknown: the supplied log has no entry from this period or before it." } };
     }
@@ -104,7 +104,7 @@ pub(super) fn to_html(powers: &PowerTable) -> Markup {
     }
 }
 
-fn row_html(row: &PowerRow) -> Markup {
+fn row_html(row: &PowerRow) -> Html {
     let texts = texts(row.power);
     let lacks_keys = row
         .current()
