@@ -26,6 +26,9 @@ use std::process::ExitCode;
 use base::{Error, ExitKind, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use server_support::config_reload::{ReloadableConfig, ServerConfigFile};
+// The feature has these only so that the demo and the tests share one build: see Cargo.toml.
+#[cfg(feature = "system-tests")]
+use {ed25519_dalek as _, p256 as _, regex_syntax as _, sql as _};
 
 pub use self::commands::audit::ForkProofFile;
 

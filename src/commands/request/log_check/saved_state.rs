@@ -112,7 +112,8 @@ fn parse(line: &str) -> Option<(&str, u64)> {
     let [keyid, since] = Vec::from_iter(line.split_whitespace())[..] else {
         return None;
     };
-    Some((keyid, base::time::parse_since(since).ok()?.unix_seconds())).filter(|_| is_keyid(keyid))
+    let since = base::time::parse_since(since).ok()?.unix_seconds();
+    is_keyid(keyid).then_some((keyid, since))
 }
 
 fn is_keyid(text: &str) -> bool {
