@@ -23,21 +23,14 @@ case ${1:-} in
     ;;
   keep)
     rm -rf "$cache/draft"
+    ours=$(cargo tree --locked --quiet --color never --workspace --depth 0 --prefix none | cut -d ' ' -f 1 | grep .)
     for folder in "${folders[@]}"; do
       # A gate without the modules' compilers has not built them.
-      [ -d "target/$folder" ] || continue
-      mkdir -p "$cache/draft/$folder"
-      cp -a "target/$folder"/{.fingerprint,build,deps} "$cache/draft/$folder"
-    done
-    clean=(cargo clean --quiet --locked --workspace --target-dir "$cache/draft")
-    "${clean[@]}" --release
-    for profile in holder-page wasm; do "${clean[@]}" --profile "$profile" --target wasm32-unknown-unknown; done
-
-    # Cargo cleans by name, and one of our benches is called like the dependency `group`, which many others need.
-    for folder in "${folders[@]}"; do
-      for file in "target/$folder"/deps/group-*.d; do
-        grep -qs '/group-[0-9.]*/src/lib.rs' "$file" || continue
-        cp -a "$file" "target/$folder/deps/lib$(basename "$file" .d)".* "$cache/draft/$folder/deps"
+      [ -d "target/$folder/build" ] || continue
+      mkdir -p "$cache/draft/$folder/build"
+      # Cargo gives each package a directory of its own.
+      for package in "target/$folder"/build/*; do
+        grep -qxF "${package##*/}" <<<"$ours" || cp -a "$package" "$cache/draft/$folder/build"
       done
     done
 
