@@ -93,7 +93,13 @@ fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, S
     assert_output_contains(&first.stdout, "anchor_dir = ");
     assert!(!first.stdout.contains("operator_socket"), "{first:?}");
     assert!(!first.stdout.contains("sign_key"), "{first:?}");
-    assert!(!first.stdout.contains("(lacks"), "{first:?}");
+
+    // `start` has removed this setting from two files.
+    let lacking = first.stdout.lines().filter(|line| line.contains("(lacks"));
+    assert_eq!(
+        Vec::from_iter(lacking.map(str::trim)),
+        ["(lacks monitor_listen)"; 2]
+    );
     first.failed(WAITING);
     east.start();
     (east, restore.to_owned())
@@ -267,6 +273,10 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
 
     assert_output_contains(east.sh(&restore).ok(), "is restored and unlocked");
     east.sh("dta customer show acme; test ! -e east-unlock-request.txt")
+        .ok();
+
+    // The new log has no record of the handover, which must not close the D-TA again.
+    east.sh("dta customer suspend acme; dta customer resume acme")
         .ok();
 }
 
