@@ -44,6 +44,8 @@ const REPLACE_CHECKPOINT_FILE: &str = "Save your checkpoint file beside your key
     the page tells you what has changed.";
 const SAVE_FIRST_CHECKPOINT_FILE: &str = "Save your checkpoint file beside your key file. If a checkpoint file is already there, keep the existing file \
     instead. Choose the file next time, and the page tells you what has changed.";
+const KEEP_OLD_CHECKPOINT_FILE: &str = "Before you replace your checkpoint file, keep a copy of it for the auditors. \
+    It proves how long the lost audit log was.";
 const KEEP_OLD_SHARE: &str =
     "Keep your old share until a drill of the new shares has passed. Then destroy it.";
 
@@ -650,9 +652,14 @@ impl HolderPageTurn {
             REPLACE_CHECKPOINT_FILE
         };
 
+        // Unlike `dta`, the page keeps no earlier checkpoints.
+        let restore = request.session().session.restored_from;
+        let replaces_log = !is_new && restore.is_some_and(|restore| restore.new_log);
+
         let screen = PageScreen::new("Step 5 of 5: Send your answer to the operator")
             .with_text(format!("Send it by email or by chat, before {until}. It reveals no secret to anyone who intercepts it."))
             .with_lines(keeps_old_share.then(|| ReviewLine::note(KEEP_OLD_SHARE)))
+            .with_lines(replaces_log.then(|| ReviewLine::note(KEEP_OLD_CHECKPOINT_FILE)))
             .with_download(FileDownload::message("your answer", answer_name, answer.as_bytes()));
         if checkpoint_file == HolderCheckpointFile::default() {
             return Ok(screen.with_text(NO_CHECKPOINT_FILE_YET).into_last_step());

@@ -7,7 +7,7 @@ use operator_protocol::session::SessionRequest;
 
 use super::*;
 use crate::common::fingerprints::{entry_for, fingerprint_flags};
-use crate::common::page_driver::{AnswerTask, NativePageDriver, SavedAnswerFiles};
+use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, SavedAnswerFiles};
 use crate::common::pty::{Pty, PtyOptions};
 
 const PLAN: &str = "east-reshare-2.toml";
@@ -198,7 +198,7 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
             checkpoint_file: seen.exists().then_some(seen.clone()),
             ..AnswerTask::new("unlock", request, key, Some(share.clone()))
         };
-        let shown = task.read(page).unwrap().text;
+        let shown = task.read(page).unwrap().text + &page.submit(&[]).unwrap().text;
         let saved = task.answer(page).unwrap();
         send(&saved, machine);
         fs::rename(saved.checkpoint_file.unwrap(), seen).unwrap();
@@ -234,7 +234,12 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         &hex::decode(backup.trim()).unwrap().try_into().unwrap(),
     );
     assert_output_contains(&told_text, &words);
-    for part in ["RESTORED from a backup", "A NEW LOG", &words] {
+    for part in [
+        "RESTORED from a backup",
+        "A NEW LOG",
+        &words,
+        "keep a copy of it for the auditors",
+    ] {
         assert_output_contains(&shown, part);
     }
     assert_eq!(awaited(&east, &remote), "holders [ben]");
