@@ -49,7 +49,9 @@ def link_in_book(page: Path, link: re.Match[str]) -> str:
     """Points a link at its target's place in the book. If the book lacks the target, names the file instead."""
     target = (page.parent / link["path"]).resolve()
     if target in GUESTS or target.is_relative_to(DOCS):
-        path = os.path.relpath(place_in_book(target), place_in_book(page).parent)
+        # mdBook gives the table of contents another name.
+        place = Path("toc.html") if target == DOCS / "SUMMARY.md" else place_in_book(target)
+        path = os.path.relpath(place, place_in_book(page).parent)
         return f"[{link['text']}]({path}{link['anchor'] or ''})"
     if not (target.exists() and target.is_relative_to(ROOT)):
         return link[0]
