@@ -166,7 +166,7 @@ fn litewitness_cosigns_until_the_log_forks() {
     witness.wait_until("listening", || {
         TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
-    dta.sh("sed -n 's/.* vkey=//p' witness.log | tr -d '\"' >witness.vkey")
+    dta.sh("sed -n 's/.* vkeys=//p' witness.log | tr -d '\"' >witness.vkey")
         .ok();
     cosigns_through_a_restart_and_a_new_shard_and_refuses_a_fork(
         &mut dta,
