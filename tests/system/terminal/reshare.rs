@@ -70,7 +70,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
         given_up.stdout
     );
     assert!(
-        given_up.stdout.contains("removed: reshare/"),
+        given_up.stdout.contains("removed:\n         reshare/"),
         "{}",
         given_up.stdout
     );

@@ -308,7 +308,13 @@ pub fn wrap_lines(head: &str, text: &str) -> Vec<String> {
         return vec![head.trim_end().to_owned()];
     }
 
+    // Only a word that is alone on its line may be too long for it.
     let indent = " ".repeat(head.chars().count());
+    let first_word = text.split([' ', '\n']).next().unwrap_or_default();
+    if !head.trim().is_empty() && indent.len() + first_word.chars().count() >= COLUMNS {
+        return [wrap_lines(head, ""), wrap_lines(&indent, text)].concat();
+    }
+
     // A path, a flag or a hash must stay whole, so that it can be copied.
     let options = textwrap::Options::new(COLUMNS - 1)
         .initial_indent(head)
