@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    PKCS_ECDSA_P256_SHA256,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 use super::write_private;
@@ -79,6 +79,8 @@ pub fn certificates() -> (String, String, String) {
     let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key pair");
     let mut ca = CertificateParams::new(Vec::new()).expect("valid parameters");
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // Python's default context refuses a CA without a key usage, and a leaf without its issuer's key identifier.
+    ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     // Each CA needs a unique name. OpenSSL treats a certificate named like its issuer as self-signed, and tries the
     // first of two CAs with the same name.
     let name = format!("test CA {}", hex::encode(&ca_key.public_key_raw()[1..9]));
@@ -88,6 +90,7 @@ pub fn certificates() -> (String, String, String) {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key pair");
     let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
     let mut leaf = CertificateParams::new(names).expect("valid names");
+    leaf.use_authority_key_identifier_extension = true;
     leaf.distinguished_name
         .push(DnType::CommonName, "localhost");
     let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
