@@ -225,7 +225,7 @@ START=$SECONDS
 
 certificates() {
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj "/CN=demo CA" \
-    -keyout "$DEMO/ca.key" -out "$DEMO/ca.pem"
+    -addext keyUsage=critical,keyCertSign -keyout "$DEMO/ca.key" -out "$DEMO/ca.pem"
   openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=demo D-TA" \
     -keyout "$DEMO/tls.key" -out "$DEMO/tls.csr"
   openssl x509 -req -in "$DEMO/tls.csr" -CA "$DEMO/ca.pem" -CAkey "$DEMO/ca.key" -CAcreateserial -days 30 \
