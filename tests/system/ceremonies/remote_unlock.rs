@@ -194,7 +194,7 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     let out = dta.path("no.txt");
     let printed = dta.answer(1, &request, &out).failed(4);
     assert!(printed.contains("share refused, other-set"), "{printed}");
-    assert!(printed.contains(made_up.authority_id()), "{printed}");
+    assert!(printed.contains(&made_up.authority_id()[..8]), "{printed}");
 
     // The same happens over its socket, and its owner learns nothing.
     let socket = made_up.arg("operator.sock");

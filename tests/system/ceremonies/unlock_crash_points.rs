@@ -288,7 +288,7 @@ fn every_documented_exit_code_occurs() {
         "3 sealed",
         "4 refused",
         "5 HSM",
-        "6 state conflict",
+        "6 conflict, exists already or waits for people",
         "7 audit blocked",
     ] {
         assert!(help.contains(word), "{word}: {help}");
