@@ -68,7 +68,7 @@ boot() {
 # power_on NAME [FLAG...]: starts a machine from its disk.
 power_on() {
   # Each systemd needs a control group of its own.
-  local own=()
+  local own=() mount
   for mount in $(findmnt --noheadings --list --output TARGET --types cgroup2; findmnt --noheadings --list --output TARGET --options name=systemd); do
     own+=("$mount/${work##*/}-$1-${#groups[@]}")
   done
