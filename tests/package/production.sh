@@ -6,7 +6,7 @@
 . "$(dirname "$0")/machines.sh"
 # shellcheck source=tests/package/people.sh
 . "$source/tests/package/people.sh"
-MOST_COMMANDS=32 MOST_FOR_A_RESTORE=5 WAITING=6
+MOST_COMMANDS=32 MOST_FOR_A_RESTORE=6 WAITING=6
 PAGE=guide/start/production.md
 log=$work/production.log count=0
 
@@ -118,6 +118,7 @@ done
 exits 1 grep warning: "$work/copy-to.log"
 
 mapfile -t monitor < <(lines $PAGE "Monitor the machines|Connect an application")
+# shellcheck disable=SC2016
 sed -n '/^# prometheus.yml/,/^```/ { /^```/!p }' "$source/docs/guide/operations/monitoring.md" >"$work/monitor/root/pasted"
 for line in "${monitor[@]}"; do operate "$line"; done
 all_are_up() { on monitor "curl -sS localhost:9090/api/v1/targets" | jq -e '[.data.activeTargets[].health] | length == 7 and all(. == "up")'; }
@@ -139,7 +140,7 @@ done
 
 count=$((count + 1))
 # The reboot may end the shell before it can return.
-on east "${drills[2]#*# }" || true
+on east "${drills[2]#*# }" >>"$log" 2>&1 || true
 exits 133 wait "$(<"$work/east.nspawn")"
 # shellcheck disable=SC2046
 power_on east $(hardware east)
@@ -155,12 +156,13 @@ is_copied east
 ok "the drills are recorded, a reboot raises the alert and keeps the mount, and two holders unlock the D-TA: $count commands so far"
 
 operate "$(lines $PAGE "Before you have users")"
-# Nobody has recorded what they keep.
-for name in east west login; do await is_content "$name" "^kept: |^disk: .* share a disk"; done
+# The page leaves that drill to its last list.
+STILL_OPEN="^kept: no drill has verified the holders' own copies of the unlock shares"
+for name in east west login; do await is_content "$name" "$STILL_OPEN"; done
 visit new "$(on login dta user add new 2>>"$log")"
 ((count == $(lines $PAGE . | wc -l) && count <= MOST_COMMANDS))
 grep -q "in $count commands" "$source/docs/$PAGE"
-ok "the doctors are content: $count commands in all"
+ok "the doctors ask only for the unlock holders' drill: $count commands in all"
 
 count=0
 destroy east
@@ -175,8 +177,10 @@ for person in ann cy; do
 done
 operate "east$restore"
 operate "login$(lines guide/operations/restore.md "If the log is lost")"
+cp "$work/monitor/root/offline-east/report.json" "$work/east/root"
+operate "east$(lines guide/operations/restore.md "The last steps")"
 await is_copied east
-for name in east login; do await is_content "$name" "^kept: |^disk: .* share a disk"; done
+for name in east login; do await is_content "$name" "$STILL_OPEN"; done
 visit newer "$(on login dta user add newer 2>>"$log")"
 ((count <= MOST_FOR_A_RESTORE))
 ok "east is lost with both its disks, and an empty machine takes its place: $count commands"
