@@ -23,7 +23,7 @@ use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{
     INIT_MARKER, Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name,
 };
-use operator_protocol::operator::AuthorityState;
+use operator_protocol::operator::{AuthorityState, CustomerListReply, OperatorOp};
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 use rustix::io::FdFlags;
@@ -656,10 +656,15 @@ impl<'a> GuidedInit<'a> {
             }
             steps::print_remaining_steps(self.instance);
         }
-        print_wrapped(
-            "Next: ",
-            "register a login service's request with `dta customer accept FILE`.",
-        );
+
+        // This command also unlocks a D-TA that has been serving for years.
+        let CustomerListReply { customers } = self.socket.call(OperatorOp::CustomerList {})?;
+        if customers.is_empty() {
+            print_wrapped(
+                "Next: ",
+                "register a login service's request with `dta customer accept FILE`.",
+            );
+        }
         Ok(())
     }
 }

@@ -217,7 +217,9 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
     );
     assert!(!unlock(&east, "ann", &shares[0]).contains("RESTORED"));
     unlock(&east, "ben", &shares[1]);
-    east.sh(&format!("{INIT}; dta backup --root .")).ok();
+    let unlocked = east.sh(&format!("{INIT}; dta backup --root .")).ok();
+    assert_output_contains(&unlocked, "east is unlocked");
+    assert!(!unlocked.contains("dta customer accept"), "{unlocked}");
 
     let (east, restore) = restore(&world, east);
     assert_output_contains(east.sh(&restore).failed(WAITING), "add --remote-holders");
@@ -441,7 +443,9 @@ fn customers_wait_until_the_temporary_seal_key_is_destroyed() {
     assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
 
     east.sh("rm etc/dta/east/copy-backup").ok();
-    assert_output_contains(east.sh(INIT).ok(), "the temporary share is void");
+    let finished = east.sh(INIT).ok();
+    assert_output_contains(&finished, "the temporary share is void");
+    assert_output_contains(&finished, "`dta customer accept FILE`");
     east.sh(ADD_CUSTOMER).ok();
 }
 
