@@ -187,7 +187,7 @@ fn setup_finishes_what_was_interrupted_and_overwrites_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
     assert!(
-        run_line(root, "setup east --root .")
+        run_line(root, "setup east --root . --softhsm")
             .failed(2)
             .contains("--public-authority")
     );
