@@ -71,7 +71,7 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
             instance
                 .run("restore pin")
                 .failed(4)
-                .contains("cannot restore pin")
+                .contains("pin is not a backup")
         );
         instance.run(command).ok();
         instance.start_verifier();
