@@ -211,7 +211,7 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
         instance.start_verifier();
         wait_for("the lists", || {
             let status: serde_json::Value = instance.run("status --json").stdout.parse().unwrap();
-            status["lacks_lists"] == false
+            status["issuing"] == true
         });
     }
     // Nothing else goes by that clock.

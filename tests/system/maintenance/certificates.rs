@@ -194,7 +194,11 @@ fn one_command_renews_and_certbot_can_call_it() {
             4,
             "NameConstraintViolation",
         ),
-        ("east --self-signed", 4, "callers trust another CA"),
+        (
+            "--instance east --self-signed",
+            4,
+            "callers trust another CA",
+        ),
         ("--tls-cert ../new.p12", 1, "openssl pkcs12 -in"),
         ("--tls-cert ../new.p7b", 1, "openssl pkcs7 -inform PEM"),
         ("--tls-cert ../der.p7b", 1, "openssl pkcs7 -inform DER"),
