@@ -18,11 +18,12 @@ is_silent() {
 }
 await() { for _ in {1..300}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 
-# Stands in for the holder's keyboard.
+# Stands in for the holder's keyboard, and accepts that this machine has only one D-TA.
 dta() {
   case "$1 ${2:-}" in
     "holder new" | "unlock "*) command dta "$@" --passphrase-file passphrase ;;
     "ceremony run") command dta "$@" --holder-key alice.holder --passphrase-file passphrase ;;
+    "setup login") command dta "$@" --single-dta ;;
     *) command dta "$@" ;;
   esac
 }
@@ -76,7 +77,8 @@ install -Dm644 -t /etc/dta/nobody customer.toml
 install -m600 -o nobody acme.key /etc/dta/nobody
 install -dm700 -o nobody /etc/dta/nobody/seen
 exits 1 'dta-log@nobody.service failed' systemctl start dta-log@nobody.service
-dta request log --config /etc/dta/nobody/customer.toml --declare >/dev/null
+# This copy of the key has no record of the requests above.
+dta request log --config /etc/dta/nobody/customer.toml --declare --acknowledge >/dev/null
 systemctl start dta-log@nobody.service
 ls /etc/dta/nobody/seen/*.statement >/dev/null
 echo "FLAGS=--url $(sed -n 's/^url = "\(.*\)"/\1/p' customer.toml) --ca-file /etc/dta/east/ca.pem" >/etc/dta/east/follow.env
@@ -212,7 +214,7 @@ expect >west.log <<'KEYS'
 set timeout 120
 spawn dta setup west
 expect_after timeout { exit 1 }
-foreach {prompt answer} {"host name" https://localhost "host name" localhost:8444 "library" "" "certificate" ""} { expect $prompt; send "$answer\r" }
+foreach {prompt answer} {"library" "" "host name" https://localhost "host name" localhost:8444 "certificate" ""} { expect $prompt; send "$answer\r" }
 expect eof
 exit [lindex [wait] 3]
 KEYS
