@@ -117,6 +117,10 @@ def send(pins: Pins, connection: KeptConnection, request: Request, end: float) -
 
 def _round_trip(pins: Pins, stream: ssl.SSLSocket, request: Request, end: float) -> tuple[Reply, bool]:
     """Returns the reply, and whether the connection can carry another request."""
+    # CPython leaves the error of a broken connection in OpenSSL's queue for this thread, and the next read on any
+    # connection would fail with it. Making a TLS object empties that queue.
+    stream.context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname=stream.server_hostname)
+
     fields = {"host": str(pins.endpoint), **request.fields}
     with exchange(stream, f"{request.method} {request.path}", fields, request.body, end) as reply:
         body = reply.read(_LONGEST_REPLY + 1)
