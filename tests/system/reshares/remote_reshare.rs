@@ -539,7 +539,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     );
     let printed = plan.answer_of_old(&dta.arg("unlock.txt"), 1).failed(4);
     assert!(
-        printed.contains("this is a request, but a reshare request is expected"),
+        printed.contains("the request is for unlock, but you expected reshare"),
         "{printed}"
     );
 

@@ -122,6 +122,11 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
 
     let read = |file: &PathBuf| RequestToHolder::parse(&read_text(file)?);
     let mut requests = Vec::from_iter(args.requests.iter().map(read));
+
+    // An unexpected request may be an attack, so it must not be reported as a wrong flag.
+    if let ([Ok(request)], [expected]) = (&requests[..], &args.purpose[..]) {
+        confirm_purpose(request, Some(*expected))?;
+    }
     if requests.iter().all(Result::is_ok) {
         args.ensure_all_used(&Vec::from_iter(requests.iter().flatten()))?;
     }
