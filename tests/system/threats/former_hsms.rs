@@ -126,7 +126,7 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
 
     let new_share = ReshareDriver::with_existing_holders(&dta, 2, 2).share(1);
     for (chain, reason) in [
-        (&earlier, &*manifest.unlock.set_id().to_string()),
+        (&earlier, "this share belongs to another set"),
         (&today.chain, "not signed by a node of this authority"),
         (
             &forked,

@@ -39,7 +39,7 @@ pub enum SessionRefusal {
     OldShare { replaced: Timestamp, in_use: SetId },
     /// No manifest lists the share's set. Either its reshare was never committed, or the request hides that it was.
     #[error(
-        "this share belongs to another set than the one in use, which is from {since} and has {} in its file names",
+        "this share belongs to another set than the request's, which is from {since} and has {} in its file names",
         file_name_mark(*in_use)
     )]
     UnknownSet { since: Timestamp, in_use: SetId },
