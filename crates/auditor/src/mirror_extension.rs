@@ -35,7 +35,7 @@ pub struct MirrorExtension {
 impl MirrorExtension {
     /// Verifies the entries of the log `from` that follow the mirror's checkpoint, and fills the new directory `draft`.
     ///
-    /// `None` unless the log plainly continues the mirror's journal. [`mirror`](crate::mirror) handles all else, such as
+    /// `None` unless the log plainly continues the mirror's journal. [`mirror`](crate::mirror()) handles all else, such as
     /// a new shard, a fork or damage, and reports errors. The caller then removes `draft`.
     pub fn prepare(from: &Path, key: &VerifierKey, mirror: &Path, draft: &Path) -> Option<Self> {
         // The checkpoint is read before the journal, which therefore has all that it covers.
