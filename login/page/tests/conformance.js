@@ -48,7 +48,8 @@ async function visit({ url, method }) {
   const views = page.locator('html:not(.busy) main h1');
   const back = page.getByText('OpenID Foundation conformance suite');
   for (let next = views; ;) {
-    await next.or(back).waitFor();
+    // The suite's page has headings too, and hides some of them.
+    await next.or(back).filter({ visible: true }).first().waitFor();
     if (page.url().startsWith(SUITE)) return pictures;
     const title = await views.innerText();
     pictures.push(await page.screenshot({ caret: 'initial' }));
