@@ -18,7 +18,7 @@ needs "PostgreSQL" everything \
   tests::concurrency::{a_database_that_cannot,a_new_era,of_the_verifiers,older_files,a_list_from_before} \
   '(test(logins::machines::) - test(a_password_in_the_configuration))' \
   logins::database:: logins::misconfigured_verifier:: logins::rollbacks::a_rollback_of_postgres a_verifier_on_postgres logins::degraded::on_postgres_ _and_a_new_postgresql \
-  after_an_ordinary_life_an_attacker_is_found packages::stores::
+  no_server_may_have_huge_pages after_an_ordinary_life_an_attacker_is_found packages::stores::
 
 needs "nginx, slapd, Prometheus or a client from PyPI" everything \
   behind_nginx_ the_nightly_import_follows_slapd \
