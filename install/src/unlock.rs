@@ -6,7 +6,7 @@ use base::error::usage;
 use base::plural::pluralise;
 use base::{Error, Result};
 use ceremony::keys::sharefile::ShareFileName;
-use ceremony::unlock::by_email;
+use ceremony::unlock::{answer_exchange, by_email};
 use cli_support::Instance;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io;
@@ -57,7 +57,7 @@ impl GuidedUnlock<'_> {
         loop {
             let status = self.socket.status()?;
             if status.state == AuthorityState::Unlocked {
-                return by_email::remove_request(&request);
+                return answer_exchange::remove_request(&request);
             }
 
             // `dta restore` has asked whether this machine may take the HSM.

@@ -110,12 +110,8 @@ done
 visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log" | tail -n 1)"
 ok "they serve a login service, and its administrator has enrolled: $count commands so far"
 
-mapfile -t copy < <(lines $PAGE "Copy the backups")
-for line in "${copy[@]}"; do
-  log=$work/copy-to.log operate "$line"
-  is_copied "$name"
-done
-exits 1 grep warning: "$work/copy-to.log"
+for name in east west login; do is_copied "$name"; done
+exits 1 grep "warning: .*/mnt/backups" "$log"
 
 mapfile -t monitor < <(lines $PAGE "Monitor the machines|Connect an application")
 # shellcheck disable=SC2016
@@ -135,12 +131,14 @@ for line in "${drills[@]:0:2}"; do
   typed monitor "cd offline-$dta; dta ceremony drill --domain --backup $dta.backup --out report.json \
     --share *dee*.share --share *don*.share --holder-key dee.holder --holder-key don.holder" >>"$work/offline.log"
   cp "$offline/report.json" "$work/$dta/root"
-  operate "$line"
+  exits $WAITING operate "$line"
+  for person in ben cy; do answer $person "$dta" "Take part in a drill" "$dta-drill-request.txt"; done
 done
+for line in "${drills[@]:2:2}"; do operate "$line"; done
 
 count=$((count + 1))
 # The reboot may end the shell before it can return.
-on east "${drills[2]#*# }" >>"$log" 2>&1 || true
+on east "${drills[4]#*# }" >>"$log" 2>&1 || true
 exits 133 wait "$(<"$work/east.nspawn")"
 # shellcheck disable=SC2046
 power_on east $(hardware east)
@@ -148,21 +146,19 @@ await on east mountpoint /mnt/backups
 # Prometheus evaluates its rules once a minute.
 { await firing DtaSealed || await firing DtaSealed; } >"$work/prometheus.log"
 visit kim https://login.example/
-exits $WAITING operate "${drills[3]}"
+exits $WAITING operate "${drills[5]}"
 for person in ann ben; do answer $person east "Unlock the D-TA" east-unlock-request.txt; done
-operate "${drills[4]}"
+operate "${drills[6]}"
 on east dta backup east >"$work/backup.log"
 is_copied east
-ok "the drills are recorded, a reboot raises the alert and keeps the mount, and two holders unlock the D-TA: $count commands so far"
+ok "the drills have passed, a reboot raises the alert and keeps the mount, and two holders unlock the D-TA: $count commands so far"
 
 operate "$(lines $PAGE "Before you have users")"
-# The page leaves that drill to its last list.
-STILL_OPEN="^kept: no drill has verified the holders' own copies of the unlock shares"
-for name in east west login; do await is_content "$name" "$STILL_OPEN"; done
+for name in east west login; do await is_content "$name"; done
 visit new "$(on login dta user add new 2>>"$log")"
 ((count == $(lines $PAGE . | wc -l) && count <= MOST_COMMANDS))
 grep -q "in $count commands" "$source/docs/$PAGE"
-ok "the doctors ask only for the unlock holders' drill: $count commands in all"
+ok "the doctors ask for nothing more: $count commands in all"
 
 count=0
 destroy east
@@ -180,7 +176,9 @@ operate "login$(lines guide/operations/restore.md "If the log is lost")"
 cp "$work/monitor/root/offline-east/report.json" "$work/east/root"
 operate "east$(lines guide/operations/restore.md "The last steps")"
 await is_copied east
-for name in east login; do await is_content "$name" "$STILL_OPEN"; done
+# A new log has no record of that drill.
+await is_content east "^kept: no drill has verified the holders' own copies of the unlock shares"
+await is_content login
 visit newer "$(on login dta user add newer 2>>"$log")"
 ((count <= MOST_FOR_A_RESTORE))
 ok "east is lost with both its disks, and an empty machine takes its place: $count commands"

@@ -10,7 +10,7 @@
       ansible.builtin.command: >-
         dta init north --json-errors --yes --remote-holders --public-authority north.example
         --module /usr/lib/softhsm/libsofthsm2.so --token-label vault --pin-file pin
-        --hsm-group softhsm --hsm-writable /srv/hsm --anchor-dir /mnt/anchor/north
+        --hsm-group softhsm --hsm-writable /srv/hsm --anchor-dir /mnt/anchor/north --copy-to /mnt/backups
         --tls-cert fullchain.pem --tls-key privkey.pem --ca-file ca.pem
         --holder-pub ann.holder.pub --holder-pub ben.holder.pub --m 2
       register: init
@@ -34,7 +34,7 @@
     - name: Start the login service, and describe what it serves
       ansible.builtin.command: dta {{ item }} --json
       loop:
-        - login start north.txt --single-dta --admin kim --keep-invitation --yes
+        - login start north.txt --single-dta --admin kim --keep-invitation --copy-to /mnt/backups --yes
         - user set kim --email kim@example.com
       register: result
       changed_when: (result.stdout | from_json).changed
@@ -49,9 +49,3 @@
       ansible.builtin.command: dta app set wiki --name Wiki --json
       register: result
       changed_when: (result.stdout | from_json).changed
-
-    - name: Copy the backups off-site
-      ansible.builtin.command:
-        cmd: dta backup {{ item }} --copy-to /mnt/backups
-        creates: /etc/dta/{{ item }}/copy-backup
-      loop: [north, login]

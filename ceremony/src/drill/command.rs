@@ -49,7 +49,8 @@ const FOR_GIVING_SHARES: [&str; 9] = [
 ///
 /// To test the unlock shares, M holders submit their shares to a session of the running authority, sealed or unlocked.
 /// The authority decrypts the backup in memory with the HSM, compares every commitment, and wipes the secrets. With
-/// --backup this command opens a drill; otherwise it joins the open drill.
+/// --backup this command opens a drill; otherwise it joins the open drill. If the holders are elsewhere, run it with
+/// --remote-holders until it no longer waits for them (exit code 6).
 ///
 /// To test the recovery quorum, pass --domain with all M holders present. Use an offline machine that the
 /// holders have booted from their own live medium, because that machine sees every master secret. Without --share, the
@@ -57,10 +58,12 @@ const FOR_GIVING_SHARES: [&str; 9] = [
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("given").multiple(true),
+    group = clap::ArgGroup::new("opens").multiple(true),
     after_help = "Examples:\n  \
     dta ceremony drill --backup east.backup --share 5eed...-1-2-1.share \
     --holder-key bob.holder\n  \
     dta ceremony drill --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
+    dta ceremony drill --remote-holders\n  \
     dta ceremony drill --request request.txt\n  \
     dta answer request.txt --out answer.txt \
     --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
@@ -72,7 +75,7 @@ const FOR_GIVING_SHARES: [&str; 9] = [
 )]
 pub struct DrillArgs {
     /// The backup to decrypt.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "opens")]
     pub(crate) backup: Option<PathBuf>,
     /// A holder's share; repeat for each holder who is present.
     #[arg(
@@ -104,10 +107,15 @@ pub struct DrillArgs {
     /// test.
     #[arg(long, requires = "given")]
     own_copy: bool,
+    /// The holders answer by email or in their page. Open a drill for a day, by default of the last backup, write its
+    /// request, and submit the answers in this directory.
+    #[arg(long, group = "opens", conflicts_with_all = ["given", "passphrase_files", "domain", "request", "submit", "close", "out"])]
+    remote_holders: bool,
     /// Test the shares of the recovery quorum, offline on this machine.
     #[arg(long, requires = "backup", conflicts_with_all = ["mode", "minutes", "instance", "root", "socket"])]
     domain: bool,
-    /// Record the report from a --domain drill in the authority's audit log.
+    /// Record the report from a --domain drill in the authority's audit log. With --remote-holders, a report that is
+    /// recorded already is no error.
     #[arg(long, value_name = "FILE", group = "mode", conflicts_with_all = FOR_GIVING_SHARES)]
     record: Option<PathBuf>,
     /// Write the open drill's request to this new file, for remote holders.
@@ -124,8 +132,8 @@ pub struct DrillArgs {
     pub(crate) out: Option<PathBuf>,
     /// How long the drill stays open, 1 to 1440 minutes
     /// [default: session_minutes of authority.toml].
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440), requires = "backup")]
-    minutes: Option<u16>,
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440), requires = "opens")]
+    pub(super) minutes: Option<u16>,
     #[command(flatten)]
     pub(crate) socket: OperatorSocketArgs,
 }
@@ -135,6 +143,12 @@ pub(crate) fn run(args: DrillArgs) -> Result {
 
     if args.domain {
         return super::domain::run(&args);
+    }
+    if args.remote_holders {
+        if let Some(path) = &args.record {
+            super::domain::record_once(&args.socket, path)?;
+        }
+        return super::by_email::run(&args);
     }
     if let Some(path) = &args.record {
         return super::domain::record(&args, path);
@@ -163,13 +177,7 @@ fn run_locally(args: &DrillArgs) -> Result {
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
     let queue = HolderQueue::new(&args.holder_files())?;
     let reply: DrillReply = match &args.backup {
-        Some(path) => {
-            let backup = read_backup(path)?;
-            upload_text(&args.socket, backup.to_bytes())?;
-            args.socket.call(OperatorOp::DrillOpen {
-                minutes: args.minutes,
-            })?
-        }
+        Some(path) => open(args, path, args.minutes)?,
         None => join(&args.socket)?,
     };
 
@@ -247,7 +255,12 @@ fn close_if_empty(args: &DrillArgs, last: Option<&DrillProgress>) {
     terminal_io::print_diagnostic("note: ", &text);
 }
 
-fn join(socket: &OperatorSocketArgs) -> Result<DrillReply> {
+pub(super) fn open(args: &DrillArgs, backup: &Path, minutes: Option<u16>) -> Result<DrillReply> {
+    upload_text(&args.socket, read_backup(backup)?.to_bytes())?;
+    args.socket.call(OperatorOp::DrillOpen { minutes })
+}
+
+pub(super) fn join(socket: &OperatorSocketArgs) -> Result<DrillReply> {
     socket
         .call(OperatorOp::DrillGet {})
         .map_err(|error: Error| {
@@ -255,7 +268,7 @@ fn join(socket: &OperatorSocketArgs) -> Result<DrillReply> {
         })
 }
 
-fn fetch_request(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
+pub(super) fn fetch_request(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
     let session = reply.session;
     fetch_request::complete_request(&args.socket, SessionReply { session })
 }
@@ -303,7 +316,7 @@ fn answer(
 }
 
 /// Hands a share to the open drill. The inner error is the authority's refusal.
-fn submit_share(
+pub(super) fn submit_share(
     args: &DrillArgs,
     request: &SessionRequest,
     envelope: &ShareEnvelope,
@@ -314,7 +327,7 @@ fn submit_share(
     })
 }
 
-fn print_progress(progress: &DrillProgress) {
+pub(super) fn print_progress(progress: &DrillProgress) {
     let share = &progress.share;
     let line = drill::verdict_line(
         (&share.index, &share.holder, &progress.verdict),

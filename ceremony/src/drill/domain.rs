@@ -6,6 +6,7 @@ use base::Result;
 use base::error::usage;
 use base::files::{self, FileVisibility};
 use base::plural::pluralise;
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use operator_protocol::drill_report::{MAX_REPORT_LEN, SignedDrillReport};
@@ -114,9 +115,30 @@ fn print_share_check(share_check: &ShareCheckOutcome, (path, key): (&Path, &Hold
 
 /// Reports an offline drill to the authority.
 pub(super) fn record(args: &DrillArgs, path: &Path) -> Result {
-    let signed =
-        SignedDrillReport::parse(files::read_json(path, MAX_REPORT_LEN as u64)?.as_bytes())?;
-    upload_text(&args.socket, &signed.to_bytes())?;
-    let status: StatusReport = args.socket.call(OperatorOp::DrillRecord {})?;
+    let status = submit_report(&args.socket, &read_report(path)?)?;
     print_status(&status, drill::RECORDED)
+}
+
+/// Like [`record`], for a command that is run again until the unlock holders have answered.
+pub(super) fn record_once(socket: &OperatorSocketArgs, path: &Path) -> Result {
+    let signed = read_report(path)?;
+    let set = signed.report.domain_set.to_string();
+    let held = signed.report.time.unix_seconds();
+
+    let drills = socket.status()?.drills;
+    if !(drills.iter()).any(|drill| drill.set == set && drill.last == Some(held)) {
+        submit_report(socket, &signed)?;
+    }
+    terminal_io::print_line("The recovery quorum's drill is recorded.");
+    Ok(())
+}
+
+fn read_report(path: &Path) -> Result<SignedDrillReport> {
+    let text = files::read_json(path, MAX_REPORT_LEN as u64)?;
+    Ok(SignedDrillReport::parse(text.as_bytes())?)
+}
+
+fn submit_report(socket: &OperatorSocketArgs, signed: &SignedDrillReport) -> Result<StatusReport> {
+    upload_text(socket, &signed.to_bytes())?;
+    socket.call(OperatorOp::DrillRecord {})
 }

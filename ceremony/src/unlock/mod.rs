@@ -2,6 +2,7 @@
 //!
 //! The crate `holder` has the holder's checks. This module adds the terminal and the files.
 
+pub mod answer_exchange;
 pub mod by_email;
 mod checkpoint_file;
 pub mod checkpoint_history;

@@ -201,6 +201,13 @@ fn run_custom(instance: &Instance, folder: &Path) -> Result {
     )
 }
 
+/// Whether the instance's program only copies to `directory`. A frozen mount is not touched, so a link does not match.
+pub(super) fn names(instance: &Instance, kind: InstanceKind, directory: &Path) -> Result<bool> {
+    let directory = std::path::absolute(directory).map_err(failed)?;
+    let program = CopyProgram::read(instance, kind)?;
+    Ok(matches!(program, Some(CopyProgram::BuiltIn(known)) if known.directory == directory))
+}
+
 /// Has every later backup copied to `directory`. Nothing is changed unless all checks pass. Returns the copy's path.
 pub(super) fn install(
     instance: &Instance,

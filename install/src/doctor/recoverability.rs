@@ -65,7 +65,7 @@ pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
         "on their own offline machine with `dta ceremony drill --domain --backup FILE --out REPORT`, then run `dta \
          ceremony drill --record REPORT` here"
     } else {
-        "with `dta ceremony drill --backup FILE`"
+        "with `dta ceremony drill --backup FILE`, or by email with `dta ceremony drill --remote-holders`"
     };
     format!("have the holders decrypt a backup {how} (docs/guide/ceremonies/unlocking.md)")
 }

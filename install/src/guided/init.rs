@@ -27,13 +27,12 @@ use operator_protocol::operator::{AuthorityState, CustomerListReply, OperatorOp}
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 use rustix::io::FdFlags;
-use server_support::backup_stamps::BackupStampFile;
 use state::StateDir;
 
 use super::TRIAL_WARNING;
 use super::plan::{CeremonyPlanner, ParticipantArgs};
 use super::remote_holders::TemporaryHolder;
-use crate::backup::{self, VKEY_FILE};
+use crate::backup::{self, CopyToArgs, VKEY_FILE};
 use crate::doctor::FindingLevel;
 use crate::hsm_library::{self, LibraryAccess};
 use crate::remove::leftovers::{self, SetupCommand};
@@ -52,7 +51,7 @@ const RENAME_REMEDY: &str =
 /// it again in the same directory: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  dta init east\n  dta init east --remote-holders\n  \
+    after_help = "Examples:\n  dta init east\n  dta init east --remote-holders --copy-to /mnt/backups\n  \
     dta init east --public-authority east.example --softhsm --self-signed --new-holder alice"
 )]
 pub struct GuidedInitArgs {
@@ -65,6 +64,8 @@ pub struct GuidedInitArgs {
     listener: ListenArgs,
     #[command(flatten)]
     people: ParticipantArgs,
+    #[command(flatten)]
+    copy: CopyToArgs,
     /// The holders answer by email or in their page. A temporary holder initialises the D-TA, which refuses customers
     /// until they have taken it over.
     #[arg(long, conflicts_with_all = ["new_holders", "approvals", "holder_keys", "passphrase_files", "so_pin_file"])]
@@ -126,6 +127,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
             instance.name
         ));
         init.apply_flags(true)?;
+        args.copy.apply(&instance, InstanceKind::Dta)?;
     } else {
         ensure_never_started(&instance)?;
         init.ensure_no_foreign_records()?;
@@ -136,6 +138,7 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
 
         print_heading(1, 5, "this machine");
         init.set_up()?;
+        args.copy.apply(&instance, InstanceKind::Dta)?;
 
         print_heading(2, 5, "the holders and the plan");
         let mut approvals = Vec::new();
@@ -164,13 +167,9 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
     print_heading(5, 5, "the unlock");
     let is_handed_over = init.unlock_and_hand_over()?;
 
-    let last_backup = BackupStampFile::LastBackup.age(&instance.backup_folder(InstanceKind::Dta));
-    let needs_backup = is_handed_over || last_backup.is_none();
-    if needs_backup {
-        backup::create_and_try_copy(&instance, InstanceKind::Dta)?;
-    }
+    let has_backed_up = backup::back_up_new_instance(&instance, InstanceKind::Dta, is_handed_over)?;
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
-    init.print_summary(needs_backup || init.observe()? != before)
+    init.print_summary(has_backed_up || init.observe()? != before)
 }
 
 /// What a run can change on a machine, apart from its backups.

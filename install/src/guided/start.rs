@@ -24,7 +24,7 @@ use server_support::backup_stamps::BackupStampFile;
 
 use super::answers::{self, ReceivedAnswer, name_and_address};
 use super::change::{MembershipChange, describe_threshold, has_endpoint_changed, majority};
-use crate::backup::{self, recovery_key};
+use crate::backup::{self, CopyToArgs, recovery_key};
 use crate::doctor::FindingLevel;
 use crate::login_selector::LoginSelector;
 use crate::remove::leftovers::{self, SetupCommand};
@@ -86,6 +86,8 @@ pub struct LoginStartArgs {
     login: LoginSetupArgs,
     #[command(flatten)]
     console: ConsoleSetupArgs,
+    #[command(flatten)]
+    copy: CopyToArgs,
     #[command(flatten)]
     which: LoginSelector,
 }
@@ -156,6 +158,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
             .map_err(answers::with_guided_remedy)?;
     }
     ensure_recovery_key(&instance, args)?;
+    args.copy.apply(&instance, InstanceKind::Login)?;
 
     print_heading(3, 4, "the services");
     let units = [
@@ -169,12 +172,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         steps::is_login_ready(&instance)
     })?;
 
-    let needs_backup = BackupStampFile::LastBackup
-        .age(&instance.backup_folder(InstanceKind::Login))
-        .is_none();
-    if needs_backup {
-        backup::create_and_try_copy(&instance, InstanceKind::Login)?;
-    }
+    let has_backed_up = backup::back_up_new_instance(&instance, InstanceKind::Login, false)?;
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
     let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
@@ -187,7 +185,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     steps::print_remaining_steps(&instance);
 
     let changed = starts_services
-        || needs_backup
+        || has_backed_up
         || matches!(first, FirstAdminOutcome::Invited { .. })
         || hash_config_files(&instance)? != config_before;
     print_summary(&instance, &request.issuer, &first, changed)?;

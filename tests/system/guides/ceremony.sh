@@ -33,9 +33,9 @@ follow 'reference/ceremonies/holders.md#Keep your share' 1
 follow 'guide/ceremonies/unlocking.md#Prepare' 1
 follow 'guide/ceremonies/unlocking.md#The unlock set' 1 2
 dta ceremony drill "${carol[@]}"
-follow 'guide/ceremonies/unlocking.md#A remote drill' 1
+follow 'reference/by-hand/dta.md#A remote drill' 1
 follow 'reference/ceremonies/holders.md#A drill' 1
-follow 'guide/ceremonies/unlocking.md#A remote drill' 2
+follow 'reference/by-hand/dta.md#A remote drill' 2
 dta answer drill-request.txt --purpose drill "${carol[@]}" --out carol-drill.txt
 dta ceremony drill --submit carol-drill.txt
 
@@ -210,10 +210,10 @@ second_round taken "${by_mail[@]}"
 dta reshare
 dta backup --out east.backup
 
-follow 'guide/ceremonies/unlocking.md#A remote drill' 1
+follow 'reference/by-hand/dta.md#A remote drill' 1
 SHARE=$(share taken unlock alice)
 follow 'reference/ceremonies/holders.md#A drill' 1
-follow 'guide/ceremonies/unlocking.md#A remote drill' 2
+follow 'reference/by-hand/dta.md#A remote drill' 2
 dta answer drill-request.txt --purpose drill --share "$(share taken unlock bob)" --holder-key bob.holder --out bob-drill.txt
 dta ceremony drill --submit bob-drill.txt
 MANIFEST=east-reshare-2/manifest-2.json

@@ -34,6 +34,58 @@ fn write_program(east: &DeployedMachine, text: &str) {
 }
 
 #[test]
+fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    let changed = |machine: &DeployedMachine, command: &str| {
+        json(machine.sh(&format!("{command} --json")))["changed"] == true
+    };
+
+    // A mistake shows before anybody is called to the ceremony.
+    let mut west = world.machine("west", "west");
+    let init = format!(
+        "dta init west --root . --public-authority localhost:{} --softhsm --self-signed --yes \
+         --holder-pub ../east.holder.pub {}",
+        free_port(),
+        east.holder()
+    );
+    let unmounted = west.sh(&format!("mkdir ../here; {init} --copy-to ../here"));
+    assert_output_contains(unmounted.failed(4), "on this machine's own file system");
+    west.sh("test ! -e west-ceremony").ok();
+
+    // A later run needs no flag, and fails while the mount is gone.
+    west.sh(&format!("{init} --copy-to ../away"))
+        .failed(WAITING);
+    west.start();
+    west.sh("mv ../away/west ../away/hidden").ok();
+    for _ in 0..2 {
+        assert_output_contains(west.sh(&init).failed(4), "its off-site copy failed");
+    }
+    west.sh("mv ../away/hidden ../away/west").ok();
+    assert!(changed(&west, &init));
+    assert_eq!(west.upkeep(), ["ok", "ok"]);
+
+    let away = world.path().join("away").canonicalize().unwrap();
+    let flag = format!("--copy-to {}", away.display());
+    let inode = "stat --format %i etc/dta/west/copy-backup";
+    let before = west.sh(inode).ok();
+    assert!(!changed(&west, &format!("{init} {flag}")));
+    assert_eq!(west.sh(inode).ok(), before);
+
+    let (mut login, start) = world.login_to_be(&[&east, &west]);
+    let start = format!("{start} --keep-invitation {flag}");
+    login.sh(&start).failed(WAITING);
+    login.start();
+    assert!(changed(&login, &start));
+    assert!(!changed(&login, &start));
+    login
+        .sh("dta restore ../away/login --check --recovery-key ../recovery-key")
+        .ok();
+}
+
+#[test]
 fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {

@@ -288,6 +288,81 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
 }
 
 #[test]
+fn a_remote_drill_waits_for_its_holders_and_names_what_does_not_count() {
+    const DRILL: &str = "dta ceremony drill --remote-holders";
+    let world = TestDeployment::new();
+    let people = format!("{TWO_HOLDERS} --domain-m 1 --domain-pub ../home/dee.holder.pub");
+    let (east, init) = begin(&world, &people);
+    east.sh(&init).failed(WAITING);
+    for name in ["ann", "ben", "dee"] {
+        take_share(&east, name, &all_fingerprints(&east)).ok();
+    }
+    east.sh(&format!(
+        "{INIT}; dta backup --out ../early.backup; {ADD_CUSTOMER}"
+    ))
+    .ok();
+
+    let holder = |name: &str| {
+        format!(
+            "--holder-key ../home/{name}.holder --share ../home/*{name}*.share --passphrase-file ../pass"
+        )
+    };
+    let answer = |name: &str, file: &str| {
+        east.sh(&format!(
+            "dta answer east-drill-request.txt --purpose drill {} --out {file}",
+            holder(name)
+        ))
+        .ok()
+    };
+    let last_backup = "$(ls var/backups/dta/east/*.backup | tail -n 1)";
+    east.sh(&format!(
+        "dta ceremony drill --domain --backup {last_backup} {} --out report.json",
+        holder("dee")
+    ))
+    .ok();
+
+    // The first command can be repeated, with its report.
+    let with_report = format!("{DRILL} --record report.json");
+    for _ in 0..2 {
+        assert_eq!(awaited(&east, &with_report), "holders [ann,ben]");
+    }
+    assert_output_contains(
+        east.sh(&format!("{DRILL} --backup ../early.backup"))
+            .failed(6),
+        "a drill of another backup than ../early.backup is open",
+    );
+
+    // An answer is for one drill only.
+    answer("ann", "late.txt");
+    let reopened = east.sh(&format!("dta ceremony drill --close; {DRILL}"));
+    assert_output_contains(&reopened.stdout, "Tell them that it is for a drill");
+    let told = reopened.failed(WAITING);
+    assert_output_contains(&told, "every holder must answer the new one");
+    assert_output_contains(&told, "late.txt: it answers an earlier request");
+
+    answer("ann", "ann.txt");
+    for _ in 0..2 {
+        assert_eq!(awaited(&east, DRILL), "holders [ben]");
+    }
+    assert_output_contains(east.findings("kept"), "no drill has verified");
+    answer("ben", "ben.txt");
+    let passed = json(east.sh(&format!("{with_report} --json")));
+    assert_eq!(passed["outcome"]["customers"], 1);
+    assert_output_contains(east.findings("kept"), "have passed a drill");
+
+    // The drill's answers are no mistake in the next unlock.
+    let sealed = east.sh(&format!(
+        "test ! -e east-drill-request.txt; dta lock; {INIT} --remote-holders"
+    ));
+    assert!(!sealed.failed(WAITING).contains("not counted"));
+
+    let lost = east.sh(&format!(
+        "dta session close; rm var/backups/dta/east/last-backup; {DRILL}"
+    ));
+    assert_output_contains(lost.failed(2), "cannot find this D-TA's last backup");
+}
+
+#[test]
 fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
     let world = TestDeployment::new();
     let (mut east, init) = begin(&world, TWO_HOLDERS);
