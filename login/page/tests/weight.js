@@ -20,9 +20,13 @@ page.setDefaultTimeout(120_000);
 const requests = new Map();
 const network = await page.context().newCDPSession(page);
 await network.send('Network.enable');
-network.on('Network.requestWillBeSent', ({ requestId, request }) =>
-  requests.set(requestId, { name: new URL(request.url).pathname.split('/').pop(), isDone: false, bytes: 0 }),
-);
+/** The path of each document that the browser has asked for. Each costs a round trip. @type {string[]} */
+const navigations = [];
+network.on('Network.requestWillBeSent', ({ requestId, request, type }) => {
+  const { pathname } = new URL(request.url);
+  requests.set(requestId, { name: pathname.split('/').pop(), isDone: false, bytes: 0 });
+  if (type === 'Document') navigations.push(pathname);
+});
 const update = (/** @type {string} */ id, /** @type {object} */ facts) => Object.assign(requests.get(id) ?? {}, facts);
 network.on('Network.responseReceived', ({ requestId, response }) => update(requestId, { headers: response.headers }));
 network.on('Network.loadingFinished', ({ requestId, encodedDataLength }) =>
@@ -34,6 +38,7 @@ network.on('Network.loadingFailed', ({ requestId }) => update(requestId, { isDon
 async function load(address, text) {
   await page.goto('about:blank');
   requests.clear();
+  navigations.length = 0;
   await page.goto(address);
   await sees(page, text);
   while ([...requests.values()].some(({ isDone }) => !isDone)) await page.waitForTimeout(20);
@@ -58,13 +63,19 @@ const later = await load(signIn, 'ann, your PIN');
 assert.ok(later.bytes <= 35_000, `a sign-in takes ${later.bytes} bytes`);
 assert.ok(later.all.length <= 17, later.all.map(({ name }) => name).join(' '));
 
+// One round trip comes before the scripts. The page still has the address and the policy that a redirect leads to.
+assert.deepEqual(navigations, ['/authorize']);
+assert.ok(page.url().startsWith(`${ISSUER}/#request=`), page.url());
+const policyOf = ({ all: [{ headers }] }) => [headers['content-security-policy'], headers['x-frame-options']];
+assert.deepEqual(policyOf(later), policyOf(first));
+
 // Scripts are still never cached. The page and the verifier's replies, which may hold secrets, are never compressed.
 const headersOf = (/** @type {RegExp} */ names) =>
   later.all
     .filter(({ name }) => names.test(name))
     .map(({ headers }) => `${headers['cache-control']} ${headers['content-encoding']}`);
 assert.deepEqual(headersOf(/\.js$/), Array(8).fill('no-store br'));
-assert.deepEqual(headersOf(/^(|context|permit)$/), Array(3).fill('no-store undefined'));
+assert.deepEqual(headersOf(/^(authorize|context|permit)$/), Array(3).fill('no-store undefined'));
 
 // A client that does not ask for Brotli gets the plain file.
 for (const wish of ['identity', 'gzip', 'gzip, br;q=0']) {
@@ -74,6 +85,21 @@ for (const wish of ['identity', 'gzip', 'gzip, br;q=0']) {
   });
   assert.deepEqual([reply.headers()['content-encoding'], reply.headers().vary], [undefined, 'accept-encoding'], wish);
 }
+
+// A link's own fragment selects nothing.
+await load(`${signIn}#approve=`, 'ann, your PIN');
+
+// Under another name of the portal, the browser has no device. So the page moves to its own origin.
+const ALIAS = 'https://alias.example';
+await page.route(`${ALIAS}/**`, async (route) => {
+  const options = { ignoreHTTPSErrors: true, headers: { 'sec-fetch-mode': 'navigate' }, maxRedirects: 0 };
+  const response = await page.request.get(route.request().url().replace(ALIAS, ISSUER), options);
+  // The page may have left by now.
+  await route.fulfill({ response }).catch(() => {});
+});
+await page.goto(signIn.replace(ISSUER, ALIAS), { waitUntil: 'commit' });
+await sees(page, 'ann, your PIN');
+assert.ok(page.url().startsWith(`${ISSUER}/#request=`), page.url());
 
 // After the scripts, one round trip is left: nothing that the PIN pad needs waits for the context.
 const others = Promise.all(['en.json', 'page.wasm', 'permit'].map((name) => page.waitForRequest(`**/${name}`)));

@@ -962,4 +962,13 @@ addEventListener('hashchange', start);
 addEventListener('focus', askAgain);
 // A phone may show a tab without giving it the focus.
 document.addEventListener('visibilitychange', askAgain);
-void start();
+
+// If the portal has sent this page in place of a redirect, the page takes the address that the redirect had.
+const { address } = document.documentElement.dataset;
+if (address && new URL(address).origin !== location.origin) {
+  // A proxy has answered under another name, where this browser has no device.
+  location.replace(address);
+} else {
+  if (address) history.replaceState(null, '', address);
+  void start();
+}

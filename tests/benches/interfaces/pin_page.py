@@ -41,8 +41,8 @@ def pin_page(stage: Stage) -> Iterator[Row]:
     yield Row("a sign-in, until the PIN pad", Cost(later["bytes"], unit="bytes"))
     yield Row("its requests", Cost(later["requests"], unit="count"))
 
-    # The rounds are the redirect, the page, its scripts, and what they ask for.
-    floor = 4 * LATENCY_MS + later["bytes"] * 8 / KBITS_A_SECOND
+    # The rounds are the page, its scripts, and what they ask for.
+    floor = 3 * LATENCY_MS + later["bytes"] * 8 / KBITS_A_SECOND
     link = f"at {KBITS_A_SECOND} kbit/s and {LATENCY_MS} ms"
     yield Row(f"the PIN pad, {link}", Cost(later["pad"], unit=WAITING), Cost(floor, unit=WAITING))
     # The rounds are the challenge and the answer.

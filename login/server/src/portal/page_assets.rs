@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use base::html::escape;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use login::ids::PageEpoch;
@@ -112,9 +113,19 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
 
 /// The page, which loads its files under `epoch`. Given a refusal code, it shows only that refusal.
 pub fn render_page(epoch: PageEpoch, refusal: &str) -> String {
+    fill_template(epoch, refusal, "")
+}
+
+/// The page as it is sent in place of a redirect to `address`. Its script makes that the address of the tab.
+pub(super) fn render_page_for(address: &str) -> String {
+    fill_template(PageEpoch(login::random()), "", address)
+}
+
+fn fill_template(epoch: PageEpoch, refusal: &str, address: &str) -> String {
     TEMPLATE
         .replace("{epoch}", &epoch.path())
         .replace("{error}", refusal)
+        .replace("{address}", &escape(address))
 }
 
 /// The epoch under which a served page loads its files.
