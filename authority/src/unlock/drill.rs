@@ -135,7 +135,11 @@ impl Controller {
         let conflict = |detail: &str| Err(Problem::new(ProblemType::Conflict, detail));
         match &controller.phase {
             AuthorityPhase::Sealed(_) | AuthorityPhase::Unlocked(_) => {}
-            AuthorityPhase::Unlocking(_) => return conflict("an unlock session is open"),
+            AuthorityPhase::Unlocking(_) => {
+                let problem = Problem::new(ProblemType::Conflict, "an unlock session is open");
+                let remedy = "finish the unlock first, or end it with `dta session close`";
+                return Err(with_remedy(problem, Some(remedy)));
+            }
             AuthorityPhase::Stopping => return conflict("the authority is stopping"),
         }
         if controller.drills.open.is_some() {

@@ -188,7 +188,8 @@ impl DrillError {
             Self::TooLong(_) | Self::NotJson(_) => {
                 "pass the REPORT that `dta ceremony drill --domain --backup FILE --out REPORT` wrote"
             }
-            Self::OtherAuthority(_) | Self::OtherSet(_) => "repeat the drill with a fresh backup",
+            Self::OtherAuthority(_) => "pass the report of the drill with this D-TA's backup",
+            Self::OtherSet(_) => "repeat the drill with a fresh backup",
             Self::Signature(_) | Self::TooFewSignatures { .. } => {
                 "do not rely on this report; repeat the drill"
             }

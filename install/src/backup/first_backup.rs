@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use base::Result;
+use base::error::failed;
+use base::files::low_level;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 use server_support::backup_stamps::BackupStampFile;
 
@@ -18,17 +20,27 @@ pub(crate) struct CopyToArgs {
 impl CopyToArgs {
     /// Checks the destination and has later backups copied there, unless an earlier run has.
     pub(crate) fn apply(&self, instance: &Instance, kind: InstanceKind) -> Result {
-        if let Some(directory) = &self.copy_to
-            && !copy_program::names(instance, kind, directory)?
-        {
-            copy_program::install(instance, kind, directory)?;
+        let Some(directory) = &self.copy_to else {
+            return Ok(());
+        };
+        if copy_program::names(instance, kind, directory)? {
+            return Ok(());
+        }
+
+        let is_new = !instance.etc(OFFSITE_BACKUP_COMMAND).exists();
+        copy_program::install(instance, kind, directory)?;
+        if is_new {
+            // The record is of another destination, and would keep the set-up from making its copy.
+            let record = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
+            low_level::remove_if_exists(&record).map_err(failed)?;
         }
         Ok(())
     }
 }
 
-/// The backup at the end of a set-up, if the instance `has_changed`, or has no backup or no first copy yet. Returns
-/// whether it has made one. It fails if the copy does, so that no set-up ends as if its backups left the machine.
+/// The backup at the end of a set-up, if the instance `has_changed`, has no backup, or has an off-site copy that lacks
+/// its keys or holders. Returns whether it has made one. It fails if the copy does, so that no set-up ends as if its
+/// backups left the machine.
 pub(crate) fn back_up_new_instance(
     instance: &Instance,
     kind: InstanceKind,
@@ -36,8 +48,12 @@ pub(crate) fn back_up_new_instance(
 ) -> Result<bool> {
     let folder = instance.backup_folder(kind);
     let lacks_backup = BackupStampFile::LastBackup.age(&folder).is_none();
-    let lacks_copy = instance.etc(OFFSITE_BACKUP_COMMAND).exists()
-        && BackupStampFile::LastOffsiteCopy.age(&folder).is_none();
+    let [backed_up, copied] = [
+        BackupStampFile::LastBackup,
+        BackupStampFile::LastOffsiteCopy,
+    ]
+    .map(|file| file.read(&folder).map(|stamp| stamp.fingerprint));
+    let lacks_copy = instance.etc(OFFSITE_BACKUP_COMMAND).exists() && copied != backed_up;
 
     let is_due = has_changed || lacks_backup || lacks_copy;
     if is_due {

@@ -280,6 +280,7 @@ fn a_lock_wipes_what_a_drill_holds_and_an_unlock_session_comes_first() {
     drill(&dta, "", &[2]).failed(4);
     let printed = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
     assert!(printed.contains("an unlock session is open"), "{printed}");
+    assert!(printed.contains("finish the unlock first"), "{printed}");
     let reasons: Vec<_> = logged(&dta, "session-closed")
         .iter()
         .map(|entry| entry["reason"].clone())

@@ -74,6 +74,20 @@ fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
     assert!(!changed(&west, &format!("{init} {flag}")));
     assert_eq!(west.sh(inode).ok(), before);
 
+    // Neither a copy from before a change counts, nor one at another destination.
+    west.sh("mv ../away/west ../away/hidden; dta request new-key --out acme.key")
+        .ok();
+    west.sh("dta customer add acme --key acme.pub");
+    assert_output_contains(west.sh(&init).failed(4), "its off-site copy failed");
+    west.sh("mv ../away/hidden ../away/west").ok();
+    assert!(changed(&west, &init));
+
+    west.sh("rm etc/dta/west/copy-backup; mkdir ../away/new")
+        .ok();
+    assert!(changed(&west, &format!("{init} {flag}/new")));
+    west.sh("dta restore ../away/new/west --check --root .")
+        .ok();
+
     let (mut login, start) = world.login_to_be(&[&east, &west]);
     let start = format!("{start} --keep-invitation {flag}");
     login.sh(&start).failed(WAITING);
