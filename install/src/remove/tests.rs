@@ -168,6 +168,26 @@ fn a_move_keeps_both_versions_of_a_file_that_has_changed_since_its_copy() {
 }
 
 #[test]
+fn an_original_is_deleted_only_if_the_copy_has_an_entry_of_its_kind() {
+    let machine = TestMachine::new();
+    let lock = File::open(&machine.root).unwrap();
+    let source = machine.path("source");
+    let move_to = |copy| relocate::move_tree(&source, &machine.path(copy), &lock).unwrap();
+
+    // The link reads like the original, until the original is gone.
+    let key = machine.write("source/key", "the keys");
+    fs::create_dir(machine.path("linked")).unwrap();
+    symlink(key, machine.path("linked/key")).unwrap();
+    move_to("linked");
+    assert_eq!(machine.read("linked.2/key"), "the keys");
+
+    fs::create_dir_all(source.join("tokens")).unwrap();
+    machine.write("plain/tokens", "");
+    move_to("plain");
+    assert!(machine.path("plain.2/tokens").is_dir());
+}
+
+#[test]
 fn only_files_that_are_this_instances_alone_leave_the_working_directory() {
     let machine = TestMachine::new();
     let [login, other] = ["login", "other"].map(|name| machine.instance(name));
@@ -262,6 +282,24 @@ fn only_the_instances_own_entries_leave_a_directory_behind_a_link() {
 }
 
 #[test]
+fn a_link_to_a_directory_of_another_name_is_removed_without_its_files() {
+    let machine = machine_with_east();
+    let state = machine.path("var/lib/dta/east");
+    fs::rename(&state, machine.path("shared")).unwrap();
+    symlink(machine.path("shared"), &state).unwrap();
+
+    remove_east(&machine).unwrap();
+    assert!(!state.is_symlink());
+    assert_eq!(machine.read("shared/state.db"), "the keys");
+
+    let folder = finished_folders(&machine.instance("east"))
+        .unwrap()
+        .remove(0);
+    let remains = RemovalRecord::read(&folder).unwrap().remains.concat();
+    assert!(remains.contains("It may hold files of others"), "{remains}");
+}
+
+#[test]
 fn every_file_of_a_login_services_state_leaves_a_shared_directory() {
     let machine = TestMachine::new();
     let setting = format!("state_dir = '{}'", machine.path("data").display());
@@ -297,6 +335,13 @@ fn a_guard_that_cannot_look_refuses() {
     machine.assert_refuses("proxy.toml, so the removal may not be safe", || {
         remove_east(&machine)
     });
+
+    fs::remove_file(&neighbour).unwrap();
+    symlink("proxy.toml", &neighbour).unwrap();
+    assert_refused(
+        remove_east(&machine),
+        "proxy.toml, so the removal may not be safe",
+    );
 
     fs::remove_file(neighbour).unwrap();
     symlink("north", machine.path("etc/dta/north")).unwrap();

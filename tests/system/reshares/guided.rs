@@ -4,6 +4,7 @@
 use crate::common::fingerprints::entry_for;
 use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, picked, typed};
 use crate::common::process::CommandOutput;
+use crate::common::pty::{Pty, PtyOptions};
 use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, PASSPHRASE};
 
@@ -197,6 +198,44 @@ fn one_run_calls_the_holders_to_the_keyboard_and_asks_before_the_commit() {
     terminal.answer("stop working. [y/N]", "y");
     assert_contains(terminal.end().ok(), "unlock share 3 of dave");
     assert_set(&dta, 2, &AFTER);
+}
+
+#[test]
+fn a_reshare_that_is_swapped_while_the_question_is_open_is_not_committed() {
+    let dta = east();
+    said(&dta, REPLACE, WAITING);
+    sh(&dta, "review; all_answer; mkdir other; cp plan.toml other").ok();
+    said(&dta, "reshare", 2);
+
+    let place = PtyOptions {
+        directory: &dta.path("desk"),
+        environment: &[],
+        term: "dumb",
+    };
+    let mut terminal = Pty::start(
+        place,
+        &format!("reshare --socket {:?}", dta.arg("operator.sock")),
+    );
+    terminal.expect("stop working. [y/N]");
+
+    // Another operator brings a reshare for erin as far as its commit.
+    let other = "dta ceremony reshare --abort; mv desk first; mv other desk; rm taken/*
+                 reshare --remove east-holder-2 --add ../erin.holder.pub || test $? = 6
+                 review; answer one --share $SHARE1 $KEY1; answer three --share $SHARE3 $KEY3; answer erin $(key erin)
+                 reshare || test $? = 2";
+    sh(&dta, other).ok();
+
+    terminal.type_line("y");
+    let ended = terminal.end();
+    assert_eq!(ended.code, 6, "{ended:?}");
+    assert_contains(
+        ended.stdout,
+        "the reshare has ended while this command was running",
+    );
+    assert_set(&dta, 1, &BEFORE);
+
+    sh(&dta, "reshare --yes").ok();
+    assert_set(&dta, 2, &["east-holder-1", "east-holder-3", "erin"]);
 }
 
 #[test]

@@ -1,6 +1,11 @@
 //! Entries that a start found without a checkpoint, and the checkpoint that an HSM keeps.
 
-use audit::{AppendError, AuditEvent, OpenLogError};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use audit::{AppendError, AuditEvent, AuditLog, Clock, ClockReading, OpenLogError};
 use auditor::{LogVerifyOptions, verify};
 
 use crate::common::*;
@@ -40,6 +45,90 @@ fn neither_a_later_checkpoint_nor_a_later_shard_makes_an_unsigned_entry_count() 
     )
     .unwrap();
     assert!(report.found_unsigned.into_iter().flatten().eq([3]));
+}
+
+/// Appends an unsigned entry, and restarts. The next entry reports it, and a checkpoint covers both.
+fn restart_with_an_unsigned_entry(fixture: &LogFixture, log: AuditLog) -> AuditLog {
+    log.append_blocking(locked()).unwrap();
+    drop(log);
+
+    let log = fixture.open_settled();
+    fixture.checkpoint(&log);
+    log
+}
+
+/// Hides the report of unsigned entries from the first pass, which checks no entry. Returns the genuine journal.
+fn hide_the_report(journal: &Path) -> Vec<u8> {
+    let genuine = fs::read(journal).unwrap();
+    let event = b"unsigned-found";
+    let at = genuine.windows(event.len()).position(|it| it == event);
+
+    let mut forged = genuine.clone();
+    forged[at.unwrap()] = b'x';
+    fs::write(journal, forged).unwrap();
+    genuine
+}
+
+/// Puts a journal back when it is asked for the time, which a start does between its two passes.
+struct RewritingClock {
+    journal: PathBuf,
+    genuine: Vec<u8>,
+    inner: Arc<dyn Clock>,
+}
+
+impl Clock for RewritingClock {
+    fn now(&self) -> ClockReading {
+        if fs::read(&self.journal).unwrap() != self.genuine {
+            fs::write(&self.journal, &self.genuine).unwrap();
+        }
+        self.inner.now()
+    }
+}
+
+#[test]
+fn a_journal_that_is_rewritten_between_the_two_passes_of_a_start_is_refused() {
+    let mut fixture = LogFixture::filled(3, 0);
+    drop(restart_with_an_unsigned_entry(
+        &fixture,
+        fixture.open_settled(),
+    ));
+
+    let journal = fixture.path("journal");
+    fixture.options.clock = Arc::new(RewritingClock {
+        genuine: hide_the_report(&journal),
+        journal,
+        inner: Arc::clone(&fixture.options.clock),
+    });
+    test_support::assert_refused(fixture.open(), "journal was rewritten");
+    fixture.open().unwrap();
+}
+
+#[test]
+fn a_closed_shard_that_is_rewritten_between_the_two_passes_of_a_start_is_refused() {
+    let mut fixture = LogFixture::filled(3, 0);
+    fixture.options.look_back = Duration::MAX;
+
+    // A pass reads up to 16 blocks ahead of the entry that it visits, and each shard takes a block.
+    let log = fixture.open_settled();
+    for number in 0..20 {
+        log.append_blocking(client_share(number)).unwrap();
+        fixture.rotate(&log);
+    }
+    let first = log.tree_head().size - 1;
+    let log = restart_with_an_unsigned_entry(&fixture, log);
+    fixture.rotate(&log);
+    drop(log);
+
+    let journal = fixture.path(&format!("shards/{first:012}/journal"));
+    let genuine = hide_the_report(&journal);
+    let options = fixture.options.clone();
+    let opened = AuditLog::open_with(&fixture.dir(), &fixture.node.key, options, |entry, _| {
+        if entry.index == 0 {
+            fs::write(&journal, &genuine).unwrap();
+        }
+    });
+    test_support::assert_refused(opened, "journal was rewritten");
+    fixture.open().unwrap();
 }
 
 #[test]

@@ -349,6 +349,18 @@ fn version_4_is_upgraded_with_its_sessions() {
 }
 
 #[test]
+fn a_running_verifier_refuses_a_database_that_is_turned_back_to_version_4() {
+    let fixture = LoginFixture::on_sqlite();
+    let file = fixture.open_sqlite_file();
+    for name in new_indexes() {
+        file.execute_batch(&format!("DROP INDEX {name}")).unwrap();
+    }
+    file.execute_batch("PRAGMA user_version = 4").unwrap();
+
+    assert_error_contains(fixture.try_login(), "its version");
+}
+
+#[test]
 fn postgres_works_without_the_new_indexes_and_gets_them_while_it_serves() {
     let mut fixture = LoginFixture::on_postgres();
     let phone = fixture.enrol(&fixture.invite("alice"));
