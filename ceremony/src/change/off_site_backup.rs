@@ -244,3 +244,51 @@ fn describe(key: &KeyPendingDestruction) -> String {
         None => format!("HSM {} still has seal key {}", key.hsm, key.key),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::net::UnixListener;
+
+    use serde_json::json;
+    use wire::Problem;
+
+    use super::*;
+
+    /// Stands in for an authority of release 0.9.0, which cannot parse the question about the off-site backup.
+    fn serve_as_0_9_0(listener: &UnixListener) {
+        for stream in listener.incoming() {
+            let mut stream = stream.unwrap();
+            let mut line = String::new();
+            BufReader::new(&stream).read_line(&mut line).unwrap();
+
+            let reply = match line.contains(r#""status""#) {
+                true => json!({ "id": 1, "ok": { "version": "0.9.0" } }),
+                false => {
+                    json!({ "id": 1, "problem": Problem::new(ProblemType::Malformed, "unknown variant") })
+                }
+            };
+            stream.write_all(format!("{reply}\n").as_bytes()).unwrap();
+        }
+    }
+
+    #[test]
+    fn an_authority_that_would_destroy_the_key_at_once_commits_only_under_the_waiver() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("operator.sock");
+        let listener = UnixListener::bind(&path).unwrap();
+        std::thread::spawn(move || serve_as_0_9_0(&listener));
+        let socket = OperatorSocketArgs::from_path(path);
+
+        let refused = OffSiteArgs::default().clear_commit(&socket);
+        test_support::assert_refused(
+            refused.map_err(|error| error_chain(&error)),
+            "the running authority is of an earlier release",
+        );
+
+        let waiver = OffSiteArgs {
+            without_off_site_backup: true,
+        };
+        assert!(!waiver.clear_commit(&socket).unwrap().is_waived);
+    }
+}

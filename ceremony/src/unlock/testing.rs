@@ -91,6 +91,14 @@ impl SessionFixture {
     }
 
     pub(super) fn open_for(&self, purpose: SessionPurpose) -> QuorumSession {
+        self.open_after(None, purpose)
+    }
+
+    pub(super) fn open_after(
+        &self,
+        restored_from: Option<AnnouncedRestore>,
+        purpose: SessionPurpose,
+    ) -> QuorumSession {
         let node: Name = "node-1".parse().unwrap();
         let opening = SessionParams {
             chain: &self.dealt.chain,
@@ -101,7 +109,7 @@ impl SessionFixture {
                 root: base::Hex([5; 32]),
             }),
             note: None,
-            restored_from: None,
+            restored_from,
             binary: [1; 32],
             config: [2; 32],
             created: wall_time(0),

@@ -177,6 +177,41 @@ fn only_the_backup_that_the_authority_logged_is_stored() {
     store().unwrap();
 }
 
+#[test]
+fn a_new_log_takes_nothing_from_an_unsigned_entry_of_the_old_one() {
+    let lost = LostHsmFixture::new();
+    let destroyed = |key: &str| AuditEvent::SealKeyDestroyed {
+        hsm: "7f3a".to_owned(),
+        key: key.to_owned(),
+        reason: "removed".to_owned(),
+    };
+    let log = extend(&lost, OWN_LOG, destroyed("signed-key"));
+    log.append_blocking(destroyed("forged-key")).unwrap();
+    drop(log);
+    // The next checkpoint covers the forged entry too, and the report that it was unsigned.
+    drop(extend(&lost, OWN_LOG, destroyed("later-key")));
+
+    let inputs = RestoreInputs {
+        backup: &lost.backup,
+        hsm: &lost.machine.hsm.client(),
+        spares: &[],
+        state_dir: &lost.path("b-state"),
+        log: AuditLogSurvival::CopySurvives(&lost.path(OWN_LOG)),
+        anchor_dir: None,
+        later_changes: LaterChangesPolicy::Keep,
+    };
+    restore::run(inputs, &mut |_| {})
+        .map_err(|failure| failure.error)
+        .unwrap();
+
+    let journal = fs::read(lost.path("b-state/audit/journal")).unwrap();
+    let journal = String::from_utf8_lossy(&journal);
+    assert!(
+        journal.contains("signed-key") && !journal.contains("forged-key"),
+        "{journal}"
+    );
+}
+
 /// Restores into `b-state`, with the log in this directory or without one.
 fn restore(lost: &LostHsmFixture, log: Option<&str>) -> Result<RestoreReport> {
     let log = log.map(|name| lost.path(name));

@@ -494,4 +494,14 @@ mod tests {
             "runs in a sandbox",
         );
     }
+
+    #[test]
+    fn a_program_that_cannot_be_read_does_not_count_as_none() {
+        let machine = TestMachine::with_dta_files("");
+        let east = machine.instance("east");
+        std::os::unix::fs::symlink("unmounted", east.etc(OFFSITE_BACKUP_COMMAND)).unwrap();
+        machine.assert_refuses("may read and run", || {
+            CopyProgram::read(&east, InstanceKind::Dta)
+        });
+    }
 }

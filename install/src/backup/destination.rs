@@ -503,4 +503,35 @@ mod tests {
             "contains files that are not this instance's backups",
         );
     }
+
+    #[test]
+    fn a_directory_without_a_backup_does_not_pass_for_one() {
+        let machine = TestMachine::new();
+        let directory = machine.root.clone();
+        let checked = watch(&machine.root, STALL_TIMEOUT, move |progress| {
+            ensure_has_backup(&directory, None, progress)
+        });
+        assert_refused(checked, "contains no backup");
+    }
+
+    #[test]
+    fn each_copy_is_refused_on_the_machines_own_disk_and_in_its_memory() {
+        let dta = TestDta::new();
+        dta.back_up();
+        let copy_to = |directory: &Path| {
+            std::fs::create_dir_all(directory.join("east")).unwrap();
+            Destination::new(&dta.instance, InstanceKind::Dta, directory).copy(BackupScope::Full)
+        };
+        assert_refused(
+            copy_to(&dta.machine.path("mnt")),
+            "is on this machine's own file system",
+        );
+
+        let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+        let reason = match dta.machine.root.starts_with("/dev/shm") {
+            true => "is on this machine's own file system",
+            false => "is in this machine's memory",
+        };
+        assert_refused(copy_to(memory.path()), reason);
+    }
 }

@@ -83,3 +83,20 @@ pub(crate) fn older_page_url(
     let query = Serializer::new(String::new()).extend_pairs(kept).finish();
     Some(format!("/events?until={until}&skip={skip}&{query}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_several_applications_have_is_refused_with_their_ids() {
+        let apps = [("old", "Wiki"), ("new", "wiki"), ("shop", "Store")];
+        let apps = BTreeMap::from(apps.map(|(id, name)| (id.to_owned(), name.to_owned())));
+
+        assert_eq!(client_id(&apps, "store").unwrap(), "shop");
+        assert_eq!(
+            client_id(&apps, "WIKI").unwrap_err().to_string(),
+            "several applications have this name; enter one of their client ids: new, old"
+        );
+    }
+}

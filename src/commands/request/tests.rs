@@ -60,9 +60,12 @@ fn a_new_key_overwrites_neither_half() {
             "mine"
         );
     }
-    let directory = TempDir::new().unwrap();
-    let error = run_in(&directory, "request new-key --out DIR/acme.pub").unwrap_err();
-    assert_eq!(error.exit(), ExitKind::Usage);
+    for name in ["acme.pub", "acme.declared"] {
+        let directory = TempDir::new().unwrap();
+        let error = run_in(&directory, &format!("request new-key --out DIR/{name}")).unwrap_err();
+        assert_eq!(error.exit(), ExitKind::Usage);
+        assert!(error.to_string().contains("must not end in"), "{error}");
+    }
 }
 
 #[test]

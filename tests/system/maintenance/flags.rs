@@ -209,3 +209,72 @@ fn setup_takes_a_single_d_ta_only_with_the_flag() {
     assert!(!login.root.join("etc").exists());
     login.sh(&format!("{setup} --single-dta")).ok();
 }
+
+#[test]
+fn a_flag_that_a_plan_or_a_request_leaves_without_effect_is_a_usage_error() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    let mut spare = world.machine("spare", "spare");
+    spare
+        .sh("dta setup spare --root . --public-authority localhost:8444 --softhsm --self-signed
+             dta ceremony plan --authority spare --root . --m 1 --holder-pub ../east.holder.pub >plan.toml")
+        .ok();
+    let holder = east.holder();
+    let initialised = spare.sh(&format!(
+        "dta ceremony run plan.toml --root . --instance spare --out new {holder} --so-pin-file ../pin"
+    ));
+    assert_output_contains(
+        initialised.failed(2),
+        "--so-pin-file has no effect for a plan without an admin set",
+    );
+
+    spare.servers = vec![scenarios::serve(&spare, "hsm")];
+    east.sh(
+        "dta hsm plan --add --hsm-socket $(realpath ../spare/run/dta/spare/hsm.sock) >add.toml
+             dta lock; dta session open; dta session request --out request.txt",
+    )
+    .ok();
+    let own = format!("--share ../east-shares/*.share {holder}");
+    let answer = format!("answer request.txt --purpose unlock --out answer.txt {own}");
+    let example = "app example --issuer https://login.invalid --secret-file missing";
+
+    for (command, flag, refusal) in [
+        (
+            "app new-key --out key.pem",
+            "--root .",
+            "--instance or --root has no effect in this command",
+        ),
+        (
+            example,
+            "--config c",
+            "--config has no effect in this command",
+        ),
+        (
+            "ceremony check add.toml",
+            "--root .",
+            "has no effect for a change of HSMs",
+        ),
+        (
+            "ceremony script east-plan.toml",
+            "--manifest ../east-shares/manifest.json",
+            "--manifest has no effect for an initial key ceremony",
+        ),
+        (
+            &format!("holder duplicate --copy 2 {own}"),
+            "--without-key",
+            "--without-key has no effect without --onto paper",
+        ),
+        (
+            &answer,
+            "--own-copy",
+            "--own-copy has no effect for a request whose purpose is unlock",
+        ),
+        (
+            &answer,
+            "--waive ann",
+            "--waive has no effect for a request whose purpose is unlock",
+        ),
+    ] {
+        assert_output_contains(east.sh(&format!("dta {command} {flag}")).failed(2), refusal);
+    }
+}

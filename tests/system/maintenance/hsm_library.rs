@@ -42,6 +42,22 @@ fn init_tries_the_library_before_it_asks_for_anything_else() {
     assert_eq!(east.sh("ls etc/dta/east").ok().trim(), "hsm.env");
 }
 
+#[test]
+fn init_tries_the_library_of_a_machine_that_is_set_up_already() {
+    let world = TestDeployment::new();
+    let east = world.machine("east", "east");
+    east.sh(VENDOR).ok();
+    let setup = init_with("vault").replacen("init", "setup", 1);
+    east.sh(&format!(
+        "dta {setup} --root . --pin-file ../pin --public-authority localhost:8443 --self-signed
+         sed -i 's/\"vault\"/\"valut\"/' etc/dta/east/hsm.toml"
+    ))
+    .ok();
+
+    let refused = east.sh("dta init east --root .").failed(5);
+    assert_output_contains(&refused, "found no token labelled \"valut\"");
+}
+
 /// Root works on a private copy of /etc, with the package's users.
 #[test]
 fn the_group_that_a_library_is_denied_is_found_and_added_only_by_consent() {

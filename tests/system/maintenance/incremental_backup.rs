@@ -207,6 +207,35 @@ fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_every
 }
 
 #[test]
+fn an_increment_is_added_only_to_the_recorded_copy_of_its_full_backup() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+    let assert_full_copy = || {
+        copy_as_the_unit(&east);
+        assert_eq!(stamp(&east, "last-copy")["incremental"], Value::Null);
+    };
+
+    // Another disk of a rotation is mounted, which has an earlier copy.
+    east.sh(&format!(
+        "cp -a {COPY} earlier; dta backup; rm -r {COPY}; cp -a earlier {COPY}; {ADD_CUSTOMER}"
+    ))
+    .ok();
+    assert_full_copy();
+
+    // The last full backup has not been copied.
+    east.sh("mv etc/dta/east/copy-backup .; dta backup; mv copy-backup etc/dta/east; dta customer suspend acme").ok();
+    assert_full_copy();
+
+    let linked = east.sh(&format!(
+        "mv {COPY}/log/journal .; ln -s $PWD/journal {COPY}/log; dta customer resume acme
+         dta backup copy-folder --root ."
+    ));
+    assert_output_contains(linked.failed(4), "journal is a link");
+}
+
+#[test]
 fn the_operators_own_program_is_recorded_as_a_full_copy_and_makes_one() {
     let world = TestDeployment::new();
     let Some(east) = copying_dta(&world) else {

@@ -283,6 +283,24 @@ fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
 }
 
 #[test]
+fn a_file_that_reads_back_differently_fails_the_copy() {
+    let world = TestDeployment::new();
+    let Some(east) = copying_dta(&world) else {
+        return;
+    };
+
+    // This file gives other bytes at each reading.
+    let copied = east.sh(&format!(
+        "ln -s /proc/sys/kernel/random/uuid {FOLDER}/unsteady; dta backup"
+    ));
+    assert_output_contains(
+        copied.failed(4),
+        "unsteady is missing, or differs from the original",
+    );
+    east.sh(&format!("[ ! -e {COPY}/unsteady ]")).ok();
+}
+
+#[test]
 fn the_operators_program_counts_only_if_it_succeeds_and_no_backup_overtakes_it() {
     let world = TestDeployment::new();
     let east = world.dta("east");
@@ -375,6 +393,23 @@ fn a_check_passes_only_if_an_hsm_has_the_backups_seal_key() {
         .failed(4);
     assert_output_contains(&refusal, "The backup needs the seal key");
     assert!(!refusal.contains("can be decrypted"), "{refusal}");
+}
+
+#[test]
+fn a_check_takes_no_word_of_another_d_tas_token() {
+    let world = TestDeployment::new();
+    let mut east = world.dta("east");
+    east.sh(&format!("cp -a {FOLDER} ../before")).ok();
+    east.servers.clear();
+
+    let other_world = TestDeployment::new();
+    let namesake = other_world.dta("east");
+    let checked = namesake.sh(&format!(
+        "dta restore {:?} --check --root .",
+        world.path().join("before")
+    ));
+    assert_ne!(checked.code, 0);
+    assert_output_contains(checked.stderr, "is not listed in the backup's manifest");
 }
 
 #[test]

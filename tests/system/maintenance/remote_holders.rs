@@ -496,6 +496,80 @@ fn a_holder_is_told_if_the_operator_has_put_another_holder_first() {
 }
 
 #[test]
+fn a_plan_with_an_admin_set_is_not_for_remote_holders() {
+    let world = TestDeployment::new();
+    let east = world.machine("east", "east");
+    east.sh(
+        "dta setup east --root . --public-authority localhost:8443 --softhsm --self-signed
+             for who in ann ben; do dta holder new $who --passphrase-file ../pass; done
+             dta ceremony plan --authority east --root . --m 1 --holder-pub ann.holder.pub \
+               --admin-m 1 --admin-pub ben.holder.pub >plan.toml",
+    )
+    .ok();
+
+    let refused = east.sh(&format!("{INIT} --remote-holders --plan plan.toml"));
+    assert_output_contains(
+        refused.failed(2),
+        "has an admin set, whose holders must be present",
+    );
+}
+
+#[test]
+fn a_handover_commits_only_the_reshare_that_was_confirmed() {
+    let world = TestDeployment::new();
+    let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
+    east.sh(&init).failed(WAITING);
+    take_share(&east, "ann", "").ok();
+
+    let lacking = east.sh(&format!(
+        "mkdir ../safe; mv east-ceremony/*.share ../safe; {INIT}"
+    ));
+    assert_output_contains(lacking.failed(1), "the temporary holder's share is not in");
+    east.sh("mv ../safe/*.share east-ceremony").ok();
+
+    let place = PtyOptions {
+        directory: &east.root,
+        environment: &[],
+        term: "dumb",
+    };
+    let mut terminal = Pty::start(place, "init east --root .");
+    terminal.expect("stop working. [y/N]");
+    east.sh(&format!(
+        "dta ceremony reshare --abort; dta ceremony reshare {PLAN} --open"
+    ))
+    .ok();
+    terminal.type_line("y");
+    let ended = terminal.end();
+    assert_eq!(ended.code, 6, "{ended:?}");
+    assert_output_contains(
+        ended.stdout,
+        "the reshare has ended while this command was running",
+    );
+}
+
+#[test]
+fn an_unlock_by_email_neither_replaces_nor_removes_another_file() {
+    let world = TestDeployment::new();
+    let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
+    east.sh(&init).failed(WAITING);
+    take_share(&east, "ann", "").ok();
+    east.sh(&format!(
+        "{INIT}; dta lock; echo mine >east-unlock-request.txt"
+    ))
+    .ok();
+
+    assert_output_contains(
+        east.sh(&init).failed(6),
+        "exists, but is not an unlock's request",
+    );
+    east.sh(&format!(
+        "dta unlock --share ../home/*.share --holder-key ../home/ann.holder --passphrase-file ../pass; {init}"
+    ))
+    .ok();
+    assert_eq!(east.sh("cat east-unlock-request.txt").ok(), "mine\n");
+}
+
+#[test]
 fn customers_wait_until_the_temporary_seal_key_is_destroyed() {
     let world = TestDeployment::new();
     let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");

@@ -1,9 +1,12 @@
 //! A seal key is destroyed only when the state that does without it is off-site.
 
 use holder::key_fingerprint::ClaimedKeyOwner;
+use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::holder::HolderPublicKeys;
 
 use super::*;
+use crate::common::pty::{Pty, PtyOptions};
 
 const WAIVER: &str = "--without-off-site-backup";
 const FOLDER: &str = "var/backups/dta/east";
@@ -243,6 +246,34 @@ fn the_waiver_destroys_the_key_at_once_before_or_after_the_commit() {
 }
 
 #[test]
+fn no_waiver_of_an_earlier_attempt_or_another_change_destroys_the_key() {
+    let world = TestDeployment::new();
+    let mut east = copying_dta(&world);
+    let waiver = east
+        .root
+        .join("var/lib/dta/east")
+        .join(authority::WAIVER_FILE);
+    break_copy_at(&east, 1);
+    reshare(&east).failed(1);
+
+    // A commit that fails after it has stored its waiver leaves this file.
+    let request = fs::read(east.root.join("east-reshare-2-request.txt")).unwrap();
+    let request = ManifestChangeRequest::from_armour(ArmourKind::ReshareRequest, &request).unwrap();
+    write_private(
+        &waiver,
+        &request.proposal.proposal.manifest.hash().to_string(),
+    );
+    break_copy_at(&east, 2);
+    let failed = east.sh("dta reshare --root . --yes").failed(1);
+    assert_output_contains(failed, "the old seal key is pending destruction");
+    assert_epoch_and_old_keys(&east, 2, 1);
+
+    write_private(&waiver, &request.chain.current().hash().to_string());
+    restart(&mut east);
+    assert_epoch_and_old_keys(&east, 2, 1);
+}
+
+#[test]
 fn flags_for_another_change_do_not_succeed_by_finishing_the_earlier_one() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);
@@ -277,6 +308,17 @@ fn a_removed_hsm_keeps_its_key_until_the_removal_is_off_site() {
 
     break_copy_at(&east, 1);
     assert_output_contains(east.sh(&remove).failed(1), "nothing was committed");
+
+    // At a terminal, the failure comes before any holder's turn.
+    east.sh("dta hsm remove --abort || true").ok();
+    let place = PtyOptions {
+        directory: &east.root,
+        environment: &[],
+        term: "dumb",
+    };
+    let unasked = Pty::start(place, "hsm remove remove.toml --out removed --root .").end();
+    assert_eq!(unasked.code, 1, "{unasked:?}");
+    assert_output_contains(unasked.stdout, "nothing was committed");
 
     let refused = east
         .sh(&format!("echo '\"owed\"' >../broken-at; {remove}"))

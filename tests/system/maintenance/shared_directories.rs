@@ -68,3 +68,11 @@ fn no_output_goes_through_an_operators_link() {
         assert_output_contains(output.stderr, REFUSAL);
     }
 }
+
+#[test]
+fn root_gives_up_on_a_loop_of_links() {
+    let world = TestDeployment::new();
+    let desk = world.machine("desk", "desk");
+    let written = desk.sh("ln -s loop loop; dta app new-key --out loop/key.pem");
+    assert_output_contains(written.failed(1), "Too many levels of symbolic links");
+}

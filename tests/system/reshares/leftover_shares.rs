@@ -103,6 +103,22 @@ fn a_drill_doubts_a_share_beside_its_transcript() {
 }
 
 #[test]
+fn an_answer_to_several_requests_doubts_a_share_beside_its_transcript() {
+    let dta = Dta::unlocked("several");
+    dta.sh(
+        "dta backup --out one.backup; mkdir answers; echo damaged >other.txt
+            dta ceremony drill --backup one.backup; dta ceremony drill --request request.txt",
+    )
+    .ok();
+
+    let answered = dta
+        .sh("dta answer request.txt other.txt --purpose drill --out answers --share $SHARE1 $KEY1");
+    assert_ne!(answered.code, 0);
+    assert_contains(&answered.stderr, "may be the ceremony's copy");
+    assert_eq!(dta.sh("ls answers").ok(), "");
+}
+
+#[test]
 fn a_directory_that_cannot_be_listed_is_not_taken_for_an_empty_one() {
     let dta = Dta::unlocked("unlisted");
     dta.sh("mkdir stick; cp $SHARE2 stick/own.share; cp -r state/audit log; chmod 100 stick log")

@@ -261,6 +261,24 @@ fn a_key_pending_destruction_is_destroyed_or_given_up_only_by_the_owner_and_betw
 }
 
 #[test]
+fn keys_are_retired_on_request_only_while_unlocked_and_between_changes() {
+    let rig = owed_a_key();
+    let retire = || {
+        rig.perform(OperatorOp::SealKeysRetire {
+            without_off_site_backup: true,
+        })
+    };
+
+    rig.with_flaw(&rig.spare, Unplugged, || rig.sign_reshare());
+    assert_refused(retire(), "a reshare is already open");
+
+    rig.with_flaw(&rig.spare, Unplugged, || rig.perform(OperatorOp::Lock {}))
+        .unwrap();
+    assert_refused(retire(), "until the holders unlock the authority");
+    assert_eq!(rig.spare.token().seal_keys.len(), 1);
+}
+
+#[test]
 fn an_hsm_that_may_still_have_a_key_to_destroy_is_neither_given_up_nor_added_again() {
     let rig = owed_a_key();
     let give_up = || declare_gone(&rig, "spare");

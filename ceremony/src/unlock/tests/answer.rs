@@ -546,6 +546,49 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
 }
 
 #[test]
+fn only_an_unlock_announces_a_restore_and_only_an_announced_new_log_may_be_shorter() {
+    let fixture = SessionFixture::new(2, 3);
+    let chain = &fixture.dealt.chain;
+    let share = fixture.share(1);
+    let mut seen = HolderCheckpointFile::default();
+    let root = base::Hex([5; 32]);
+    seen.record_manifest(chain.authority_id(), Epoch::new(1), chain.current().hash());
+    seen.record_log(
+        chain.authority_id(),
+        SessionLogCheckpoint { size: 4, root },
+        None,
+    );
+
+    let attempt = |purpose, new_log| {
+        let restore = AnnouncedRestore {
+            backup: root,
+            made: wall_time(0),
+            new_log,
+        };
+        let session = fixture.open_after(Some(restore), purpose);
+        let question = IncomingSessionWithShare {
+            session: session.document(),
+            chain,
+            purpose,
+            now: wall_time(1),
+            checkpoint_file: &seen,
+            holder: fixture.holder(1),
+            share: &share,
+        };
+        holder::session::verify_with_share(question).map(drop)
+    };
+    attempt(SessionPurpose::Unlock, true).unwrap();
+    test_support::assert_refused(
+        attempt(SessionPurpose::Unlock, false),
+        "this holder has seen 4",
+    );
+    test_support::assert_refused(
+        attempt(SessionPurpose::Drill, true),
+        "the session's restore does not match",
+    );
+}
+
+#[test]
 fn another_program_or_configuration_than_the_same_node_had_before_is_told_apart() {
     let fixture = SessionFixture::new(2, 3);
     let session = fixture.open();

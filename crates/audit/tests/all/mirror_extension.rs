@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Write;
 
-use audit::Checkpoint;
+use audit::{AuditEvent, Checkpoint};
 use auditor::{JournalTail, LogVerifyOptions, MirrorExtension, verify};
 
 use crate::common::*;
@@ -159,4 +159,76 @@ fn an_old_entry_that_changes_in_the_log_stays_as_it_was_in_the_mirror() {
     fs::write(log.path("journal"), damaged).unwrap();
     assert!(extend(&log, &mirror));
     assert_eq!(journal(&mirror), genuine);
+}
+
+#[test]
+fn an_entry_that_is_out_of_place_is_not_mirrored() {
+    let log = LogFixture::short();
+    let mirror = log.copy();
+    let opened = log.open_settled();
+    opened
+        .append_blocking(AuditEvent::Stop {
+            reason: "test".to_owned(),
+        })
+        .unwrap();
+    drop(opened);
+
+    // No authority issues a share after its stop.
+    let path = log.path("journal");
+    let mut entries = journal_entries(&path);
+    let stop: serde_json::Value = serde_json::from_slice(entries.last().unwrap()).unwrap();
+    let mut share: serde_json::Value = serde_json::from_slice(&entries[1]).unwrap();
+    share["time"] = stop["time"].clone();
+    entries.push(serde_json::to_vec(&share).unwrap());
+    renumber(&mut entries, 10);
+    forge(&path, &entries);
+
+    assert!(!extend(&log, &mirror));
+}
+
+#[test]
+fn a_tail_is_only_for_a_copy_that_has_the_same_journal_up_to_its_checkpoint() {
+    let log = LogFixture::short();
+    let head_of = |log: &LogFixture| {
+        Checkpoint::read(&log.path("checkpoint"), &log.node.key)
+            .unwrap()
+            .head()
+    };
+    let has_tail = |copy: &LogFixture| {
+        JournalTail::open(&log.dir(), &copy.dir(), head_of(copy), &|| Ok(())).is_some()
+    };
+    let [intact, cut, of_another_log] = [(); 3].map(|()| log.copy());
+    grow(&log, 20);
+    assert!(has_tail(&intact));
+
+    assert!(!has_tail(&LogFixture::short_fork()));
+
+    let bytes = journal(&cut);
+    fs::write(cut.path("journal"), &bytes[..bytes.len() - 1]).unwrap();
+    assert!(!has_tail(&cut));
+
+    let forked = LogFixture::short_fork();
+    fs::copy(forked.path("journal"), of_another_log.path("journal")).unwrap();
+    assert!(!has_tail(&of_another_log));
+
+    // The journal is this log's, but its checkpoint is a fork's.
+    let fork = log.node.fork(15);
+    fs::write(intact.path("checkpoint"), fork.note()).unwrap();
+    assert!(!has_tail(&intact));
+}
+
+#[test]
+fn a_tail_that_the_disk_does_not_keep_is_an_error() {
+    let log = LogFixture::short();
+    let copy = log.copy();
+    let copied = Checkpoint::read(&log.path("checkpoint"), &log.node.key).unwrap();
+    grow(&log, 20);
+
+    let tail = JournalTail::open(&log.dir(), &copy.dir(), copied.head(), &|| Ok(())).unwrap();
+    let damage = || {
+        let mut bytes = journal(&copy);
+        *bytes.last_mut().unwrap() = 0;
+        fs::write(copy.path("journal"), bytes)
+    };
+    test_support::assert_refused(tail.append(&damage), "it differs from the original");
 }

@@ -475,3 +475,25 @@ fn only_an_administrator_adds_a_user_to_groups_and_never_to_a_list_of_them() {
     let groups = ["root", "sales, north", "CN=a,DC=example"];
     assert_eq!(add(&root, &groups).unwrap().user.groups, groups);
 }
+
+#[test]
+fn an_application_gets_no_list_as_one_group_or_one_address() {
+    let fixture = full_instance();
+    let (_, token) = new_console_user(&fixture, "ada", &["root"]);
+    for (table, why) in [
+        (
+            json!({ "groups": ["sales, staff"] }),
+            "looks like several groups",
+        ),
+        (
+            json!({ "redirect": ["https://a.example/,https://b.example/"] }),
+            "looks like several addresses",
+        ),
+    ] {
+        let change = AdminAppRequest::Change {
+            seen: known_apps(&fixture).apps()[0].version(),
+            terms: terms(table),
+        };
+        assert_error_contains(order_app(&fixture, &token, "shop", &change).map(drop), why);
+    }
+}
