@@ -5,8 +5,10 @@ use hsm::harness::SoftHsm;
 use crate::common::arguments::IntoArguments;
 use crate::common::customer::{TestCustomer, new_identity};
 use crate::common::process::CommandOutput;
+use crate::common::shell_commands::assert_contains;
 use crate::common::{Dta, copy_directory};
-use crate::reshares::reshare_two_hsms::started_hsm;
+use crate::reshares::reshare_driver::ReshareDriver;
+use crate::reshares::reshare_two_hsms::{configure_hsm_sockets, started_hsm};
 
 /// `dta ceremony restore` of `one.backup` through this HSM.
 fn restore(dta: &Dta, hsm: &SoftHsm, more: impl IntoArguments) -> CommandOutput {
@@ -131,5 +133,39 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
         "{printed}"
     );
     assert!(!printed.contains("reshare"), "{printed}");
+    assert!(!dta.path("state").exists(), "nothing is left");
+}
+
+#[test]
+fn a_backup_that_is_older_than_a_spare_hsms_anchor_is_refused() {
+    let spare = started_hsm();
+    let mut dta = Dta::initialise("behind", 2, 3);
+    configure_hsm_sockets(&dta, &[&spare.socket()]);
+    dta.start();
+    dta.unlock(&[1, 2]);
+    dta.add_hsm(&spare.socket(), "hsm2", &[1, 2]).ok();
+    backup(&dta);
+
+    // The first token goes back to the time of the backup, so only the spare knows of the reshare.
+    let tokens = dta.hsm.token_directory();
+    copy_directory(&tokens, &dta.path("earlier-tokens"));
+    ReshareDriver::new(&dta, 2, 3).run().ok();
+    lose_the_disk(&mut dta);
+    dta.hsm.kill();
+    std::fs::remove_dir_all(&tokens).unwrap();
+    copy_directory(&dta.path("earlier-tokens"), &tokens);
+
+    let flags = format!("--log-is-lost --other-hsm-socket {:?}", spare.socket());
+    let printed = restore(&dta, &dta.hsm, &flags).failed(4);
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let serial = spare.client().token_info().unwrap().serial;
+    assert_contains(
+        &printed,
+        &format!("(serial {serial}) has seen a later state"),
+    );
+    assert_contains(
+        &printed,
+        "the backup is from epoch 1, but the token is at epoch 2",
+    );
     assert!(!dta.path("state").exists(), "nothing is left");
 }

@@ -153,6 +153,7 @@ mod tests {
     use login::app_registry::KnownApps;
 
     use super::*;
+    use crate::verifier::testing::write_verifier_files;
 
     #[test]
     fn settings_that_outlast_all_other_verifiers_stay_unconfirmed_until_a_reload() {
@@ -171,5 +172,30 @@ mod tests {
 
         state.pending.note_change(&[]);
         assert!(!is_unconfirmed(&state));
+    }
+
+    #[test]
+    fn a_lone_verifier_does_not_enforce_an_unconfirmed_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let verifier = VerifierServer::open(write_verifier_files(directory.path())).unwrap();
+        lock(&verifier.cluster_state).pending.settings = Some(SettingsChange {
+            at: Instant::now() - ROLL_OUT_WINDOW - Duration::from_secs(1),
+        });
+
+        verifier.enforce_changes();
+        let condition = verifier.enforcement_conditions();
+        let summary = condition
+            .expect("the change is still pending")
+            .report()
+            .summary;
+        assert!(
+            summary.starts_with("no other verifier has confirmed"),
+            "{summary}"
+        );
+
+        // A reload confirms the change.
+        lock(&verifier.cluster_state).pending.note_change(&[]);
+        verifier.enforce_changes();
+        assert!(lock(&verifier.cluster_state).pending.settings.is_none());
     }
 }

@@ -31,6 +31,8 @@ mod revocations;
 mod shared_address;
 mod state;
 pub mod status_text;
+#[cfg(test)]
+mod testing;
 
 use std::io::Write;
 use std::os::fd::AsFd;

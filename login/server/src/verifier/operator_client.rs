@@ -188,16 +188,17 @@ async fn receive(
 mod tests {
     use std::sync::mpsc;
 
+    use client::{RequestRecord, RequestRecordStore};
     use server_support::http::{reply, serve_one};
     use tokio::net::UnixListener;
 
     use super::*;
+    use crate::verifier::CommandRequestRecorder;
+    use crate::verifier::testing::write_verifier_files;
 
-    /// Checks a verifier that gives these answers in turn. Returns the result, and the requests that it has got.
-    fn check(answers: &'static [(u16, &str)]) -> (Result, Vec<String>) {
-        let directory = tempfile::tempdir().unwrap();
-        let socket = directory.path().join("operator.sock");
-        let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    /// Stands in for a verifier that gives these answers in turn. Returns the requests that it gets.
+    fn serve(socket: &Path, answers: &'static [(u16, &str)]) -> mpsc::Receiver<String> {
+        let listener = std::os::unix::net::UnixListener::bind(socket).unwrap();
         listener.set_nonblocking(true).unwrap();
 
         let (arrived, requests) = mpsc::channel();
@@ -216,7 +217,14 @@ mod tests {
             }
         };
         std::thread::spawn(|| run_blocking(serving).unwrap());
+        requests
+    }
 
+    /// Checks a verifier that gives these answers in turn. Returns the result, and the requests that it has got.
+    fn check(answers: &'static [(u16, &str)]) -> (Result, Vec<String>) {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("operator.sock");
+        let requests = serve(&socket, answers);
         (ensure_supported(&socket), requests.try_iter().collect())
     }
 
@@ -243,5 +251,34 @@ mod tests {
             requests[1],
             r#"{"acknowledge-rollback":{"detected_at":-1,"lost_since":null}}"#
         );
+    }
+
+    #[test]
+    fn a_verifier_before_the_oldest_peer_gets_no_request_and_is_not_bypassed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = write_verifier_files(directory.path());
+        let config = Config::read(&path).unwrap();
+        let requests = serve(&config.operator_socket, &[(200, r#""0.8.0""#); 3]);
+
+        let recorder = CommandRequestRecorder::for_customer(&path, &config.customer).unwrap();
+        let record = RequestRecord {
+            authority: hex::encode([1; 32]).parse().unwrap(),
+            keyid: "key".to_owned(),
+            nonce: "nonce".to_owned(),
+            expires: 0,
+            path: "/v1/client-shares".to_owned(),
+        };
+        for refusal in [
+            call_verifier::<()>(&config, &LoginOperatorRequest::Reload)
+                .unwrap_err()
+                .to_string(),
+            back_up(&config, &directory.path().join("backup"))
+                .unwrap_err()
+                .to_string(),
+            recorder.write(&record).unwrap_err(),
+        ] {
+            assert!(refusal.contains("runs a release before 0.9.0"), "{refusal}");
+        }
+        assert_eq!(Vec::from_iter(requests.try_iter()), [r#""version""#; 3]);
     }
 }
