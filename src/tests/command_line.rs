@@ -295,6 +295,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
 
 #[test]
 fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
+    let mut faults = Vec::new();
     for (line, ignored) in [
         ("ceremony reshare --submit a.txt --json", "plan.toml"),
         ("ceremony reshare plan.toml --open", "--out new"),
@@ -359,15 +360,82 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
             "device login --device d --at https://a.example",
             "--no-permit",
         ),
+        ("hsm add --show", "plan.toml"),
+        ("hsm add --abort", "--out new"),
+        ("hsm add --show", "--approval a"),
+        ("hsm add --show", "--holder-key a"),
+        ("hsm add --show", "--passphrase-file f"),
+        ("ceremony reshare --show", "--minutes 5"),
+        ("reshare --cancel", "--remove ann"),
+        (
+            "hsm check --module m --token-label l --pin-file p",
+            "--config c",
+        ),
+        ("hsm check --instance east", "--token-label l"),
+        ("hsm check --instance east", "--pin-file p"),
+        ("hsm check --instance east", "--module m"),
+        (
+            "ceremony plan --authority a --m 1 --holder-pub h",
+            "--no-approvers",
+        ),
+        (
+            "ceremony plan --authority a --m 1 --holder-pub h --instance east",
+            "--hsm-config c",
+        ),
+        (
+            "ceremony plan --authority a --m 1 --holder-pub h --admin-m 1 --admin-pub h --follows s",
+            "--so-pin-file f",
+        ),
+        ("ceremony drill --backup b", "--own-copy"),
+        ("ceremony drill --record r", "--backup b"),
+        ("ceremony drill --submit a.txt", "--backup b"),
+        ("ceremony drill --close", "--backup b"),
+        ("login change", "--no-break-in"),
+        ("init east --remote-holders", "--new-holder ann"),
+        ("restore folder", "--without-hsm"),
+        ("restore folder --remote-holders", "--new-hsm"),
+        ("restore folder --check --new-hsm", "--no-approvers"),
+        ("restore folder --check", "--discard-restrictions"),
+        ("setup east --softhsm", "--hsm-group vendor"),
+        (
+            "setup east --softhsm",
+            "--database postgres://a.example/login",
+        ),
+        ("app apply --dry-run", "--yes"),
+        (
+            "audit verify --log l --vkey v",
+            "--accept-restore 0123456789abcdef",
+        ),
+        ("device enroll --invitation i --device d", "--together all"),
+        ("device login --device d", "--together all"),
+        (
+            "device login --device d --at https://a.example",
+            "--config c",
+        ),
+        ("request log --allow-undeclared", "--require-declared"),
+        (
+            "request time-permit --identity 1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d",
+            "--replace",
+        ),
+        ("request server-share --json", "--raw"),
+        ("user revoke ann --all", "--keep phone"),
+        (
+            "customer key add acme --signed-by s",
+            "--order o --approval a --plan p --transcript t",
+        ),
+        ("request time-permit --from-file f --out o", "--raw"),
     ] {
         let parse = |line: &str| Cli::try_parse_from(format!("dta {line}").split(' ')).err();
-        assert!(parse(line).is_none(), "{line}: {:?}", parse(line));
+        faults.extend(parse(line).map(|error| format!("{line}: {error}")));
 
         let kind = parse(&format!("{line} {ignored}")).map(|error| error.kind());
         let is_refused = matches!(
             kind,
             Some(ErrorKind::ArgumentConflict | ErrorKind::MissingRequiredArgument)
         );
-        assert!(is_refused, "{line} {ignored}: {kind:?}");
+        if !is_refused {
+            faults.push(format!("{line} {ignored}: {kind:?}"));
+        }
     }
+    assert_eq!(faults, [""; 0]);
 }

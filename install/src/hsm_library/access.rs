@@ -287,6 +287,7 @@ pub(super) fn parse_writable(text: &str) -> Result<PathBuf, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::TestMachine;
 
     const DROP_IN: &str = "# What the HSM's library needs. Put your own settings into another file.\n[Service]\n\
                            SupplementaryGroups=nfast\nReadWritePaths=\"-/srv/my hsm\"\n";
@@ -318,5 +319,18 @@ mod tests {
                 "{new}"
             );
         }
+    }
+
+    #[test]
+    fn a_drop_in_that_was_edited_is_not_overwritten() {
+        let machine = TestMachine::new();
+        let east = machine.instance("east");
+        machine.write(LibraryAccess::file(&east), format!("{DROP_IN}Nice=5\n"));
+
+        let more = LibraryAccess {
+            groups: Vec::new(),
+            writable: vec![machine.root.clone()],
+        };
+        machine.assert_refuses("has been edited", || more.grant(&east));
     }
 }

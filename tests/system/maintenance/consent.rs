@@ -220,6 +220,23 @@ fn a_restored_d_ta_takes_no_silence_for_yes() {
 }
 
 #[test]
+fn init_does_not_unlock_a_restored_d_ta_unasked() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    east.sh("cp east-plan.toml ..").ok();
+    east.lose();
+    let (mut spare, restore) = replacement(&world, "spare", "east");
+    spare.sh(&restore).failed(WAITING);
+    spare.start();
+
+    let init = format!(
+        "cp ../east-plan.toml .; dta init east --root . --out ../east-shares {}",
+        spare.holder()
+    );
+    assert_unanswered(&spare.sh(&init), Question::TakeOverHsm);
+}
+
+#[test]
 fn a_new_login_service_takes_no_silence_for_yes() {
     let world = TestDeployment::new();
     let (login, _) = world.login_to_be(&[&world.dta("east"), &world.dta("west")]);

@@ -58,6 +58,21 @@ fn init_tries_the_library_of_a_machine_that_is_set_up_already() {
     assert_output_contains(&refused, "found no token labelled \"valut\"");
 }
 
+#[test]
+fn a_restore_tries_the_library_as_its_service_would() {
+    let world = TestDeployment::new();
+    world.dta("east").lose();
+    let (spare, restore) = replacement(&world, "spare", "east");
+
+    let refused = spare.sh(&format!(
+        "echo text >text.so; {restore} --module $PWD/text.so --token-label vault"
+    ));
+    assert_output_contains(
+        refused.failed(5),
+        "If the library needs environment variables, put them into",
+    );
+}
+
 /// Root works on a private copy of /etc, with the package's users.
 #[test]
 fn the_group_that_a_library_is_denied_is_found_and_added_only_by_consent() {

@@ -422,6 +422,10 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
     east.sh("cp -a ../east-ceremony ../east-reshare-2.toml .")
         .ok();
     assert_eq!(awaited(&east, &restore), "holders [temporary-init-holder]");
+    assert_output_contains(
+        east.sh(&restore).failed(WAITING),
+        "finish its first ceremony with `dta init east`",
+    );
     assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
     assert_closed(&east);
 
@@ -560,7 +564,7 @@ fn an_unlock_by_email_neither_replaces_nor_removes_another_file() {
 
     assert_output_contains(
         east.sh(&init).failed(6),
-        "exists, but is not an unlock's request",
+        "exists, but is not a request to the holders",
     );
     east.sh(&format!(
         "dta unlock --share ../home/*.share --holder-key ../home/ann.holder --passphrase-file ../pass; {init}"

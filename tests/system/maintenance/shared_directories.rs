@@ -76,3 +76,31 @@ fn root_gives_up_on_a_loop_of_links() {
     let written = desk.sh("ln -s loop loop; dta app new-key --out loop/key.pem");
     assert_output_contains(written.failed(1), "Too many levels of symbolic links");
 }
+
+#[test]
+fn what_is_closed_even_to_root_stops_a_new_copy_and_a_removal() {
+    let world = TestDeployment::new();
+    let east = world.machine("east", "east");
+    east.sh(
+        "dta setup east --root . --public-authority localhost:8444 --softhsm --self-signed
+             mkdir -p run/dta/east; mkdir -m 0 closed",
+    )
+    .ok();
+    let socket = east.root.join("run/dta/east/operator.sock");
+    drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+    east.sh(&format!("chmod 0 {socket:?}")).ok();
+
+    let obeying_modes = |line: &str| {
+        east.sh(&format!(
+            "setpriv --bounding-set=-dac_override,-dac_read_search \"$0\" {line} --root ."
+        ))
+    };
+    assert_output_contains(
+        obeying_modes("backup east --copy-to closed").failed(4),
+        "who makes the copy, cannot write to",
+    );
+    assert_output_contains(
+        obeying_modes("remove east --yes east").failed(4),
+        "operator.sock, so the removal may not be safe",
+    );
+}

@@ -139,6 +139,21 @@ fn an_old_seal_key_stays_while_a_new_one_is_lost() {
 }
 
 #[test]
+fn a_request_to_retire_keys_fails_if_the_destruction_cannot_be_signed() {
+    let rig = AuthorityRig::with_spare();
+    rig.spare.token().keeps_keys = true;
+    rig.reshare();
+    rig.spare.token().keeps_keys = false;
+
+    let retired = rig.with_flaw(&rig.hsm, MissignsCheckpoints, || {
+        rig.perform(OperatorOp::SealKeysRetire {
+            without_off_site_backup: true,
+        })
+    });
+    assert_refused(retired, "no checkpoint covers the audit log");
+}
+
+#[test]
 fn an_old_seal_key_stays_until_the_reshare_is_logged() {
     let rig = AuthorityRig::unlocked();
     rig.sign_reshare();

@@ -11,6 +11,7 @@ use crate::common::fixture::{MpinFixture, NOW, PIN, device, today, token};
 on_both_backends!(
     a_borrowed_try_tests_a_pin_unless_the_proof_is_checked,
     a_proof_fits_one_identity_day_u_and_login,
+    the_right_pin_gets_no_verdict_with_the_proof_of_another_login,
     a_one_pass_login_needs_its_own_proof,
     the_proof_is_pinned,
 );
@@ -83,6 +84,21 @@ fn a_proof_fits_one_identity_day_u_and_login<C: Curve>() {
     assert!(!fits(&device, other.u(), b"login"));
     assert!(!fits(&fixture.device(PIN), pass.u(), b"login"));
     assert!(!fits(&bob(&fixture), pass.u(), b"login"));
+}
+
+fn the_right_pin_gets_no_verdict_with_the_proof_of_another_login<C: Curve>() {
+    let fixture = MpinFixture::<C>::new(Suite::Ro);
+    let verifier = fixture.verifier(PermitPolicy::NotRequired);
+    let device = fixture.device(PIN);
+    let finish = |proven: &[u8]| {
+        let pass = device.begin().unwrap();
+        let proof = pass.proof(proven);
+        let pending = verifier.open(device.claim(), today(), *pass.u()).unwrap();
+        let v = pass.respond(pending.challenge()).unwrap();
+        verifier.finish(pending, &v, &proof, b"login")
+    };
+    assert_eq!(finish(b"login").unwrap(), LoginVerdict::Accepted);
+    assert!(matches!(finish(b"another"), Err(LoginError::BadProof)));
 }
 
 fn a_one_pass_login_needs_its_own_proof<C: Curve>() {

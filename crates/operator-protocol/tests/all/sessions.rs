@@ -109,3 +109,13 @@ pub(crate) fn envelope(session: &QuorumSession, share: &HolderShare) -> ShareEnv
         signature: key(share.holder.as_str()).sign(ENVELOPE_PURPOSE, &message),
     }
 }
+
+#[test]
+fn a_request_in_utf_16_without_a_byte_order_mark_is_named_as_such() {
+    let saved = Vec::from_iter("Dear holder".encode_utf16().flat_map(u16::to_le_bytes));
+    let error = operator_protocol::session::SessionRequest::from_armour(&saved)
+        .map(drop)
+        .unwrap_err();
+    let message = base::error::error_chain(&error);
+    assert!(message.contains("line 1 has a zero byte"), "{message}");
+}
