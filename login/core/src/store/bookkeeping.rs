@@ -167,46 +167,65 @@ impl LoginStore<'_> {
         filter: &EventFilter,
         limit: u32,
     ) -> Result<Vec<LoginEvent>> {
-        let tests: [(_, Option<&dyn ToColumn>); 4] = [
-            ("user =", user.as_ref().map(|user| user as _)),
-            ("what =", filter.what.as_ref().map(|kind| kind as _)),
-            ("client =", filter.client.as_ref().map(|client| client as _)),
-            ("at <=", filter.until.as_ref().map(|until| until as _)),
+        let tests: [(_, Option<&dyn ToColumn>); 3] = [
+            ("user", user.as_ref().map(|user| user as _)),
+            ("what", filter.what.as_ref().map(|kind| kind as _)),
+            ("client", filter.client.as_ref().map(|client| client as _)),
         ];
-
-        let mut condition = "true".to_owned();
-        let mut values = vec![&limit as &dyn ToColumn, &filter.skip];
-        for (test, value) in tests {
-            if let Some(value) = value {
-                values.push(value);
-                condition += &format!(" AND {test} ?{}", values.len());
-            }
-        }
 
         // A user has few events, so that index is the best. Only one other is offered, since SQLite has no statistics.
         let kind = filter.what.as_deref();
-        if user.is_none() && kind.is_some_and(|kind| !["login", "token"].contains(&kind)) {
-            condition += &format!(" AND {INDEXED_BY_KIND}");
-        } else if user.is_none() && filter.client.as_ref().is_some_and(|id| !id.is_empty()) {
-            condition += " AND client != ''";
+        let (indexed, index_condition) = if user.is_some() {
+            ("", "true")
+        } else if kind.is_some_and(|kind| !["login", "token"].contains(&kind)) {
+            ("what", INDEXED_BY_KIND)
+        } else if filter.client.as_ref().is_some_and(|id| !id.is_empty()) {
+            ("client", "client != ''")
+        } else {
+            ("", "true")
+        };
+
+        let until = filter.until.unwrap_or(Seconds::MAX);
+        let mut values = vec![&limit as &dyn ToColumn, &filter.skip, &until];
+        let mut condition = index_condition.to_owned();
+        for (name, value) in tests {
+            let Some(value) = value else { continue };
+            values.push(value);
+            let n = values.len();
+
+            // Given an equality, PostgreSQL may walk the whole index by time, because it expects a match soon. A range
+            // with an order of its own leaves it only the column's index.
+            condition += &match name == indexed {
+                true => format!(" AND {name} >= ?{n} AND ({name}, at) <= (?{n}, ?3)"),
+                false => format!(" AND {name} = ?{n}"),
+            };
         }
 
-        self.last_events(&condition, &values)
+        match indexed {
+            "" => self.last_events(&format!("{condition} AND at <= ?3"), "", &values),
+            name => self.last_events(&condition, &format!("{name} DESC,"), &values),
+        }
     }
 
     /// The last `limit` events that are about this application and no user, except an operator's changes of it.
     pub(crate) fn integration_errors(&self, app: &str, limit: u32) -> Result<Vec<LoginEvent>> {
         let condition =
             "user = '' AND client = ?3 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
-        self.last_events(condition, &[&limit, &0_u32, &app])
+        self.last_events(condition, "", &[&limit, &0_u32, &app])
     }
 
-    /// The first of `values` is how many, and the second how many of the newest to leave out.
-    fn last_events(&self, condition: &str, values: SqlParams<'_>) -> Result<Vec<LoginEvent>> {
+    /// The first of `values` is how many, and the second how many of the newest to leave out. `order` comes
+    /// before the order by time, and must not change it.
+    fn last_events(
+        &self,
+        condition: &str,
+        order: &str,
+        values: SqlParams<'_>,
+    ) -> Result<Vec<LoginEvent>> {
         let sql = format!(
             "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail,
              event.user, (SELECT label FROM device WHERE identity = event.device),
-             (SELECT enrolled_at FROM device WHERE identity = event.device) FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
+             (SELECT enrolled_at FROM device WHERE identity = event.device) FROM event WHERE {condition} ORDER BY {order} at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
         );
         let mut events = self.query_rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.

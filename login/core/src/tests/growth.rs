@@ -217,6 +217,19 @@ fn no_single_change_or_filter_reads_a_whole_table_of_postgres() {
 }
 
 #[test]
+fn postgres_finds_a_quiet_applications_events_although_its_statistics_know_only_a_busy_one() {
+    let fixture = LoginFixture::on_postgres();
+    fixture.execute_sql(
+        "INSERT INTO event (at, what, user, client, address)
+         SELECT i, 'token', '', 'shop', '' FROM generate_series(1, 3000) AS i",
+    );
+    fixture.execute_sql("VACUUM ANALYZE");
+
+    let rows_read = work_of(&fixture, |login| find_events(login, None, Some("wiki"), 0));
+    assert!(rows_read < 100, "{rows_read}");
+}
+
+#[test]
 fn the_chart_reads_a_past_day_once_and_follows_today_and_the_expiry() {
     let mut fixture = LoginFixture::new();
     let phone = fixture.enrol(&fixture.invite("alice"));
