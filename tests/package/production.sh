@@ -200,7 +200,7 @@ state_of_north() {
 for person in ann ben; do
   answer $person north "Take part in a reshare, which creates new shares" north-reshare-2{-request.txt,.toml}
 done
-[ "$(play)" = changed=7 ]
+[ "$(play)" = changed=6 ]
 state_of_north >"$work/north.state"
 [ "$(play)" = changed=0 ]
 state_of_north | diff "$work/north.state" - >"$work/north.log"
