@@ -203,4 +203,12 @@ for (const [group, tab] of Object.entries(tabs)) {
   await sees(tab, `kim is now a member of ${group}.`);
 }
 assert.deepEqual(user('kim').groups, ['sales', 'staff']);
+
+// A form that has acted is not held for the next PIN when its session has ended.
+await ada.goto(`${DESK}/user?name=kim`);
+const disabling = await formOf('Disable');
+await send(disabling);
+assert.equal(user('kim').disabled, true);
+dta('user', 'sign-out', 'ada', '--all');
+assert.match((await send(disabling))[2], /This form was sent before/);
 await browser.close();

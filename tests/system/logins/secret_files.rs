@@ -3,6 +3,9 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use login_server::verifier::operator::LoginOperatorRequest;
+use login_server::verifier::{Config, call_verifier};
+
 use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::process::{CommandOutput, dta};
 use crate::common::shell_commands::assert_contains;
@@ -43,6 +46,18 @@ fn a_login_refuses_each_secret_that_a_group_can_change_and_doctor_names_it() {
         shell(&format!("chmod 600 {file}")).ok();
     }
     assert!(files.lines().count() > 1);
+}
+
+#[test]
+fn a_reload_refuses_a_secret_that_a_group_can_change() {
+    let instance = LoginInstance::prepare("http").running();
+    let config = Config::read(&instance.path(ETC).join("verifier.toml")).unwrap();
+    let reload = || call_verifier::<()>(&config, &LoginOperatorRequest::Reload);
+    reload().unwrap();
+
+    let secret = instance.path(ETC).join("server-share");
+    fs::set_permissions(secret, Permissions::from_mode(0o660)).unwrap();
+    test_support::assert_refused(reload(), "its group can read or change it");
 }
 
 #[test]

@@ -519,6 +519,19 @@ fn a_plan_with_an_admin_set_is_not_for_remote_holders() {
 }
 
 #[test]
+fn a_handover_that_the_authority_would_refuse_gets_no_plan() {
+    let world = TestDeployment::new();
+    let (east, _) = begin(&world, "--holder-pub ../home/ann.holder.pub");
+    east.sh(r#"sed -i 's/^authority = .*/authority = "west"/' east-ceremony/draft.toml"#)
+        .ok();
+
+    let refused = east.sh(INIT);
+    assert_ne!(refused.code, 0);
+    assert_output_contains(refused.stderr, "authority differs");
+    assert!(!east.root.join(PLAN).exists());
+}
+
+#[test]
 fn a_handover_commits_only_the_reshare_that_was_confirmed() {
     let world = TestDeployment::new();
     let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
