@@ -217,6 +217,14 @@ copy_disk /var/lib snapshot
 unlock
 ok "a reshare replaces the holder, and the new share unlocks the restarted D-TA"
 
+# The guide's order of an upgrade. The image is the same, so Compose must be told to replace the containers.
+for role in hsm proxy authority; do
+  await says "state *unlocked" dta status
+  docker compose up --detach --no-deps --force-recreate "$role" >"$log" 2>&1
+done
+unlock
+ok "the containers are replaced one at a time, and only the authority's seals the D-TA"
+
 dta request new-key --out acme.key >"$log" 2>&1
 dta customer add acme --key acme.pub >"$log" 2>&1
 copy_disk /var/lib latest
