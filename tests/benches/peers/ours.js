@@ -154,6 +154,8 @@ async function startLogin(storage, users, dta = DTA) {
         : `--database postgres://${name}@127.0.0.1:${port}/${name} \
           --database-password-file db.password --database-ca-file "${certificates().ca}"`;
   }
+  // A sign-in asks no D-TA, so one is enough. The build in `AGAINST` may not know the flag for that.
+  if (withDta(dir, 'dta setup login --help', dta).includes('--single-dta')) flags += ' --single-dta';
   withDta(
     dir,
     `dta setup login --root . --self-signed --issuer ${address.origin} --listen 127.0.0.1:${address.port} \
