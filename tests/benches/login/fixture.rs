@@ -119,7 +119,11 @@ impl LoginBench {
         instance.start_verifier();
         let start = began.elapsed();
         instance.start_portal();
-        wait_for("the lists", || instance.run("status").code == 0);
+        wait_for("the lists", || {
+            // After a restore into an empty database, sign-ins wait for an operator.
+            instance.run("login acknowledge --yes");
+            instance.run("status").code == 0
+        });
         let phones = (0..PHONES).map(|number| {
             let invitation = instance.run(&format!("user add phone{number}")).ok();
             SimulatedPhone::enrol(&instance, &format!("phone{number}"), &invitation)
