@@ -175,19 +175,20 @@ impl LoginStore<'_> {
 
         // A user has few events, so that index is the best. Only one other is offered, since SQLite has no statistics.
         let kind = filter.what.as_deref();
-        let (indexed, index_condition) = if user.is_some() {
-            ("", "true")
+        let index = if user.is_some() {
+            None
         } else if kind.is_some_and(|kind| !["login", "token"].contains(&kind)) {
-            ("what", INDEXED_BY_KIND)
+            Some(("what", INDEXED_BY_KIND))
         } else if filter.client.as_ref().is_some_and(|id| !id.is_empty()) {
-            ("client", "client != ''")
+            Some(("client", "client != ''"))
         } else {
-            ("", "true")
+            None
         };
+        let (indexed, index_condition) = index.unzip();
 
         let until = filter.until.unwrap_or(Seconds::MAX);
         let mut values = vec![&limit as &dyn ToColumn, &filter.skip, &until];
-        let mut condition = index_condition.to_owned();
+        let mut condition = index_condition.unwrap_or("true").to_owned();
         for (name, value) in tests {
             let Some(value) = value else { continue };
             values.push(value);
@@ -195,15 +196,15 @@ impl LoginStore<'_> {
 
             // Given an equality, PostgreSQL may walk the whole index by time, because it expects a match soon. A range
             // with an order of its own leaves it only the column's index.
-            condition += &match name == indexed {
+            condition += &match indexed == Some(name) {
                 true => format!(" AND {name} >= ?{n} AND ({name}, at) <= (?{n}, ?3)"),
                 false => format!(" AND {name} = ?{n}"),
             };
         }
 
         match indexed {
-            "" => self.last_events(&format!("{condition} AND at <= ?3"), "", &values),
-            name => self.last_events(&condition, &format!("{name} DESC,"), &values),
+            None => self.last_events(&format!("{condition} AND at <= ?3"), "", &values),
+            Some(name) => self.last_events(&condition, &format!("{name} DESC,"), &values),
         }
     }
 
