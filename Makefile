@@ -126,13 +126,14 @@ check-fuzz: ## type-check the fuzz targets, which are a workspace of their own
 	cargo check --no-default-features --release --locked --manifest-path tests/fuzz/Cargo.toml \
 	  --config .cargo/checked.toml --config profile.release.debug=false --config 'profile.release.strip="debuginfo"'
 
-bench: ## what issuing, sign-ins and each command, page and package call cost
+bench: ## what issuing, sign-ins and each command, page and package call cost (AGAINST=CHECKOUT: also that release's)
 	@packaging/scripts/prerequisites.sh bench
 	cargo build --release --locked --package authority --target-dir target/authority
 	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --features mpin/bench --locked
 	$(MAKE) release
 	@packaging/scripts/clients.sh install
-	PATH="$$PWD/target/tools:$$PATH" target/clients/bin/python -B tests/benches/interfaces/main.py
+	PATH="$$PWD/target/tools:$$PATH" target/clients/bin/python -B tests/benches/interfaces/main.py \
+	  $(if $(AGAINST),--against "$(AGAINST)/target/release/dta" --against-source "$(AGAINST)")
 
 lint: formatting lint-clients clippy ## formatting, clippy, and the linters and type checkers of the packages
 

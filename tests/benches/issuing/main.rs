@@ -28,7 +28,7 @@ struct Args {
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
     /// The number of rounds; each row shows the one with the median ratio to the arithmetic.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// The numbers of connections with which each operation is measured.
     #[arg(long, value_delimiter = ',', default_values_t = [1, LOADED])]

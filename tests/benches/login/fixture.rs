@@ -9,7 +9,7 @@ use sql::harness::TestPostgresCluster;
 
 use crate::Args;
 use crate::common::faulty_hsm::compile;
-use crate::common::login_instance::{DATABASE, ETC, LoginInstance};
+use crate::common::login_instance::{DATABASE, LoginInstance};
 use crate::common::login_machine::LoginMachine;
 use crate::common::phone::SimulatedPhone;
 use crate::common::portal_client::TestPortalClient;
@@ -93,23 +93,8 @@ impl LoginBench {
         let restore = instance
             .command(&instance.program, "restore many.db")
             .output();
-        match CommandOutput::from(restore.unwrap()) {
-            // The first release of the login has neither this command nor the proof of `x`.
-            CommandOutput { code: 2, .. } if against.is_some() => {
-                let file = format!("{ETC}/verifier.toml");
-                instance.write(
-                    &file,
-                    &instance.read(&file).replace("require_proof = true", ""),
-                );
-                fs::remove_dir_all(instance.path(DATABASE).with_file_name("")).unwrap();
-                fs::create_dir(instance.path(DATABASE).with_file_name("")).unwrap();
-                fs::rename(instance.path("many.db"), instance.path(DATABASE)).unwrap();
-            }
-            restored => {
-                restored.ok();
-                fs::remove_file(instance.path("many.db")).unwrap();
-            }
-        }
+        CommandOutput::from(restore.unwrap()).ok();
+        fs::remove_file(instance.path("many.db")).unwrap();
         if let Some(cluster) = &instance.postgres {
             cluster.sql("login", "VACUUM ANALYZE");
             cluster.sql("login", "CHECKPOINT");

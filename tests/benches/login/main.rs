@@ -43,13 +43,13 @@ struct Args {
     #[arg(long, value_delimiter = ',', default_value = "100,100000")]
     devices: Vec<usize>,
     /// For each device, over 90 days.
-    #[arg(long, default_value_t = 26)]
+    #[arg(long, default_value_t = 10)]
     events: usize,
     /// For each round of a load.
     #[arg(long, default_value_t = 2)]
     seconds: u64,
     /// Each figure is the median of so many rounds.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// On PostgreSQL. Each has a portal, and the callers are spread over them.
     #[arg(long, default_value_t = 1)]
