@@ -130,6 +130,11 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
             "--remove cannot be used in a first split",
         ),
         (
+            &["--new", "--remove", "east"],
+            2,
+            "if a D-TA is lost or compromised, get a new key without it",
+        ),
+        (
             &["--new", "--second", &format!("south={section}")],
             2,
             "no member is named \"south\"",

@@ -228,7 +228,10 @@ fn check_flags(args: &SplitArgs, old: &Config, key: &KeyPin) -> Result {
             return Err(usage(format!(
                 "{flag} cannot be used in a first split, in which every D-TA distributes its key and remains a member"
             ))
-            .remedy_is("run the first key split without this flag; a second split can then remove a member"));
+            .remedy_is(
+                "if a D-TA is lost or compromised, get a new key without it (a login service: `dta login request \
+                 --new-keys`). Otherwise split without this flag first; a second split can remove a member",
+            ));
         }
     }
 
