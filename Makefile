@@ -129,7 +129,7 @@ check-fuzz: ## type-check the fuzz targets, which are a workspace of their own
 bench: ## what issuing, sign-ins and each command, page and package call cost (AGAINST=CHECKOUT: also that release's)
 	@packaging/scripts/prerequisites.sh bench
 	cargo build --release --locked --package authority --target-dir target/authority
-	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --features mpin/bench --locked
+	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --bench '*' --features mpin/bench --locked
 	$(MAKE) release
 	@packaging/scripts/clients.sh install
 	PATH="$$PWD/target/tools:$$PATH" target/clients/bin/python -B tests/benches/interfaces/main.py \
