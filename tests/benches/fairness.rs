@@ -32,7 +32,7 @@ const ROUNDS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(8);
 /// The permits in the log, unless `DTA_BENCH_PERMITS` overrides it.
 const PERMITS: usize = 1_000_000;
-const STATEMENT: [&str; 3] = ["log", "--since", "2020-01-01"];
+const STATEMENT: &str = "log --since 2020-01-01 --allow-undeclared";
 
 fn main() {
     let mut dta = Dta::unlocked_as_installed("bench", common::process::dta());
@@ -43,10 +43,11 @@ fn main() {
         // Lift the rate limit, so that the flood gets shares and not refusals.
         customer.lift_rate_limits(&dta);
     }
+    flood.undeclare_key();
     let permits = std::env::var("DTA_BENCH_PERMITS").map_or(PERMITS, |text| text.parse().unwrap());
     log_permits(&mut dta, &flood, permits);
     let began = Instant::now();
-    flood.request(&STATEMENT).ok();
+    flood.request(STATEMENT).ok();
     println!(
         "a statement over {permits} permits: {:.2?}",
         began.elapsed()
@@ -167,7 +168,7 @@ impl FloodKind {
                 // The command inherits the priority.
                 let _ = rustix::process::nice(19);
                 while matches!(self, Self::Statements) && !over.load(Ordering::Relaxed) {
-                    customer.request(&STATEMENT).ok();
+                    customer.request(STATEMENT).ok();
                     answered.fetch_add(1, Ordering::Relaxed);
                 }
             });

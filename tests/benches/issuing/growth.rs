@@ -87,7 +87,8 @@ fn entries(bench: &mut IssuingBench, operation: MeasuredOperation, count: usize)
     let proofs = || bench.dta.ask_unsigned("/v1/log", "from=1").json()["proofs"].take();
     bench.customer.lift_rate_limits(&bench.dta);
     wait_for("the tiles", || proofs() != json!([]));
-    times["statement"] = seconds(|| bench.customer.request("log").ok());
+    bench.customer.undeclare_key();
+    times["statement"] = seconds(|| bench.customer.request("log --allow-undeclared").ok());
     times
 }
 

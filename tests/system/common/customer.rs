@@ -78,6 +78,11 @@ impl TestCustomer {
         .ok();
     }
 
+    /// Takes back the declaration of `dta request new-key`, because requests that we sign here leave no record.
+    pub fn undeclare_key(&self) {
+        std::fs::remove_file(self.path("customer.declared")).expect("a declaration");
+    }
+
     /// Pins these D-TAs' current values in the customer's `customer.toml`, and appends `more`.
     #[track_caller]
     pub fn pin_again(&self, dtas: &[&Dta], more: &str) {
