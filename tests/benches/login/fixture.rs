@@ -18,7 +18,7 @@ use crate::common::write_private;
 
 pub const PHONES: usize = 32;
 /// No fewer than the D-TAs allow, so that none is fetched.
-const PERMIT_DAYS: usize = 3;
+const PERMIT_DAYS: usize = 7;
 const PASSWORD: &str = "made up";
 
 pub struct LoginBench {
