@@ -36,16 +36,13 @@ impl FromStr for IpRange {
             text: text.to_owned(),
         };
 
-        // `ipnet` alone would read `010` as ten, where other programs read it as octal.
-        let (written, _) = text.split_once('/').unwrap_or((text, ""));
-        let address: IpAddr = written.parse().map_err(|_| malformed())?;
-        let network: IpNet = match written == text {
-            true => address.into(),
-            false => text.parse().map_err(|_| malformed())?,
+        let network: IpNet = match text.parse::<IpAddr>() {
+            Ok(address) => address.into(),
+            Err(_) => text.parse().map_err(|_| malformed())?,
         };
 
         // An IPv4-mapped IPv6 range would never match.
-        if address.to_canonical() != address {
+        if network.addr().to_canonical() != network.addr() {
             return Err(malformed());
         }
         if network.trunc() != network {
