@@ -272,38 +272,6 @@ impl Theft {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: if std::env::var_os("DTA_TEST_LONG").is_some() { 2_000 } else { 48 },
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
-
-    #[test]
-    fn after_the_owners_one_act_no_device_token_or_code_of_the_thief_works(
-        stolen_came_first: bool,
-        history in prop::collection::vec(history_step(), 1..9),
-        reporter in prop::sample::select(vec![Reporter::OldList, Reporter::NewList, Reporter::NewList, Reporter::Operator, Reporter::HelpDesk]),
-    ) {
-        let mut theft = Theft::new(stolen_came_first);
-        for step in &history {
-            theft.take(step);
-        }
-        let loot = theft.loot();
-
-        theft.report(reporter);
-
-        let fixture = &theft.fixture;
-        prop_assert!(!theft.thiefs.iter().any(|one| fixture.works(one)), "{:?}", fixture.shown_labels());
-        for (tokens, code) in loot {
-            assert_error_contains(fixture.login().claims_for(&tokens), "invalid_token");
-            assert_error_contains(fixture.login().request_refresh("shop", &tokens, ""), "invalid_grant");
-            assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
-        }
-        prop_assert!(fixture.to_review().is_empty());
-    }
-}
-
 #[test]
 fn the_acting_device_stays_with_what_was_added_from_it_and_another_only_on_purpose() {
     let fixture = LoginFixture::new();
@@ -459,5 +427,41 @@ fn a_stolen_device_that_its_thief_has_ended_can_still_be_reported() {
         }
         assert_eq!(fixture.shown_labels(), ["laptop"]);
         assert_error_contains(report(), "0 devices");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: if std::env::var_os("DTA_TEST_LONG").is_some() { 2_000 } else { 48 },
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn after_the_owners_one_act_no_device_token_or_code_of_the_thief_works(
+            stolen_came_first: bool,
+            history in prop::collection::vec(history_step(), 1..9),
+            reporter in prop::sample::select(vec![Reporter::OldList, Reporter::NewList, Reporter::NewList, Reporter::Operator, Reporter::HelpDesk]),
+        ) {
+            let mut theft = Theft::new(stolen_came_first);
+            for step in &history {
+                theft.take(step);
+            }
+            let loot = theft.loot();
+
+            theft.report(reporter);
+
+            let fixture = &theft.fixture;
+            prop_assert!(!theft.thiefs.iter().any(|one| fixture.works(one)), "{:?}", fixture.shown_labels());
+            for (tokens, code) in loot {
+                assert_error_contains(fixture.login().claims_for(&tokens), "invalid_token");
+                assert_error_contains(fixture.login().request_refresh("shop", &tokens, ""), "invalid_grant");
+                assert_refusal(fixture.claim(&code), LoginRefusal::UnknownCode);
+            }
+            prop_assert!(fixture.to_review().is_empty());
+        }
     }
 }
