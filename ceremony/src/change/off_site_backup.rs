@@ -190,6 +190,10 @@ fn copy_off_site(socket: &OperatorSocketArgs) -> Result {
         Some((instance, back_up)) => back_up(&instance)?,
         None => OffSiteCopier::ThisCommand,
     };
+    await_copy(socket, copier, TIMER_TIMEOUT)
+}
+
+fn await_copy(socket: &OperatorSocketArgs, copier: OffSiteCopier, timeout: Duration) -> Result {
     let check = |max_age| socket.try_call::<IgnoredAny>(OperatorOp::OffSiteCheck { max_age });
     if copier == OffSiteCopier::ThisCommand {
         return check(None)?.map(drop).map_err(problem_error);
@@ -199,7 +203,7 @@ fn copy_off_site(socket: &OperatorSocketArgs) -> Result {
     print_diagnostic("note: ", "waiting up to 5 minutes for the off-site backup.");
     let began = Instant::now();
     while let Err(problem) = check(Some(began.elapsed().as_secs()))? {
-        if began.elapsed() > TIMER_TIMEOUT {
+        if began.elapsed() > timeout {
             return Err(problem_error(problem));
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -250,35 +254,63 @@ mod tests {
     use std::io::{BufRead, BufReader, Write};
     use std::os::unix::net::UnixListener;
 
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use tempfile::TempDir;
     use wire::Problem;
 
     use super::*;
 
-    /// Stands in for an authority of release 0.9.0, which cannot parse the question about the off-site backup.
-    fn serve_as_0_9_0(listener: &UnixListener) {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let mut line = String::new();
-            BufReader::new(&stream).read_line(&mut line).unwrap();
+    /// Stands in for an authority, which replies to each request as `reply` says.
+    fn serve(
+        mut reply: impl FnMut(&str) -> Result<Value, Problem> + Send + 'static,
+    ) -> (OperatorSocketArgs, TempDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("operator.sock");
+        let listener = UnixListener::bind(&path).unwrap();
 
-            let reply = match line.contains(r#""status""#) {
-                true => json!({ "id": 1, "ok": { "version": "0.9.0" } }),
-                false => {
-                    json!({ "id": 1, "problem": Problem::new(ProblemType::Malformed, "unknown variant") })
-                }
-            };
-            stream.write_all(format!("{reply}\n").as_bytes()).unwrap();
-        }
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let mut stream = stream.unwrap();
+                let mut line = String::new();
+                BufReader::new(&stream).read_line(&mut line).unwrap();
+
+                let reply = match reply(&line) {
+                    Ok(value) => json!({ "id": 1, "ok": value }),
+                    Err(problem) => json!({ "id": 1, "problem": problem }),
+                };
+                stream.write_all(format!("{reply}\n").as_bytes()).unwrap();
+            }
+        });
+        (OperatorSocketArgs::from_path(path), directory)
+    }
+
+    #[test]
+    fn an_operator_without_root_waits_for_a_new_copy_by_the_timer() {
+        // An earlier copy satisfies a question without an age. The new one arrives at the third question.
+        let mut questions = 0;
+        let (socket, _directory) = serve(move |request| {
+            questions += usize::from(request.contains("max_age"));
+            match request.contains("max_age") && questions < 3 {
+                true => Err(Problem::new(ProblemType::Conflict, "the copy is too old")),
+                false => Ok(json!({ "version": env!("CARGO_PKG_VERSION") })),
+            }
+        });
+
+        let refused = await_copy(&socket, OffSiteCopier::Timer, Duration::ZERO);
+        test_support::assert_refused(
+            refused.map_err(|error| error_chain(&error)),
+            "the copy is too old",
+        );
+        await_copy(&socket, OffSiteCopier::Timer, TIMER_TIMEOUT).unwrap();
     }
 
     #[test]
     fn an_authority_that_would_destroy_the_key_at_once_commits_only_under_the_waiver() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("operator.sock");
-        let listener = UnixListener::bind(&path).unwrap();
-        std::thread::spawn(move || serve_as_0_9_0(&listener));
-        let socket = OperatorSocketArgs::from_path(path);
+        // Release 0.9.0 cannot parse the question about the off-site backup.
+        let (socket, _directory) = serve(|request| match request.contains(r#""status""#) {
+            true => Ok(json!({ "version": "0.9.0" })),
+            false => Err(Problem::new(ProblemType::Malformed, "unknown variant")),
+        });
 
         let refused = OffSiteArgs::default().clear_commit(&socket);
         test_support::assert_refused(

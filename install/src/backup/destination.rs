@@ -534,4 +534,36 @@ mod tests {
         };
         assert_refused(copy_to(memory.path()), reason);
     }
+
+    #[test]
+    fn a_copy_that_a_backup_overtakes_begins_again() {
+        let dta = TestDta::new();
+        dta.back_up();
+        let (folder, copy) = (dta.folder(), dta.machine.path("mnt/east"));
+        std::fs::create_dir_all(&copy).unwrap();
+        let destination = Destination::new(&dta.instance, InstanceKind::Dta, &copy.join(".."));
+
+        // Without room in the channel, the copy pauses at each report until it is received.
+        let (sender, reports) = std::sync::mpsc::sync_channel(0);
+        let (stamp, later) = std::thread::scope(|scope| {
+            let copier = scope.spawn(|| {
+                let mirror = Mirror {
+                    folder: &folder,
+                    copy: &copy,
+                    progress: &Progress(sender),
+                    increment: None,
+                };
+                let stamp = destination.copy_until_consistent(&mirror, BackupScope::Full);
+                mirror.verify().and(stamp)
+            });
+
+            while entries(&copy).unwrap().is_empty() {
+                reports.recv().unwrap();
+            }
+            let later = dta.back_up();
+            reports.iter().for_each(drop);
+            (copier.join().unwrap().unwrap(), later)
+        });
+        assert_eq!(stamp.unwrap().backup, file_name(&later.state_file()));
+    }
 }

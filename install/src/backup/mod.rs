@@ -320,10 +320,6 @@ fn write_dta(
         &OperatorSocketArgs::from_path(config.operator_socket),
         &set.state_file(),
     )?;
-    files::drop_page_cache(&set.state_file());
-    if hash_file(&set.state_file())?.0 != backup.sha256() {
-        return Err(mirror::damaged_error(&set.state_file()));
-    }
 
     complete_dta_set(
         instance,
@@ -335,7 +331,7 @@ fn write_dta(
     )
 }
 
-/// Adds the configuration and a copy of `log` to a set that has its state, and stamps it.
+/// Reads the state of a set back, adds the configuration and a copy of `log`, and stamps the set.
 fn complete_dta_set(
     instance: &Instance,
     set: &BackupSet,
@@ -344,6 +340,11 @@ fn complete_dta_set(
     log: &Path,
     scope: BackupScope,
 ) -> Result<BackupScope> {
+    files::drop_page_cache(&set.state_file());
+    if hash_file(&set.state_file())?.0 != backup.sha256() {
+        return Err(mirror::damaged_error(&set.state_file()));
+    }
+
     let json = finalise_configuration(configuration, set)?;
     files::create(&set.config_file(), &json, FileVisibility::Secret)?;
 

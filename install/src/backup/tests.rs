@@ -177,3 +177,18 @@ fn no_item_is_recorded_as_kept_beside_one_that_is_not_on_the_list() {
             run_copied(&dta.machine.args("--kept pin --kept pim"))
         });
 }
+
+#[test]
+fn a_state_file_that_reads_back_differently_is_not_stamped() {
+    let dta = TestDta::new();
+    let state = std::fs::read(dta.back_up().state_file()).unwrap();
+    let backup = StateBackup::parse(&state).unwrap();
+    let set = BackupSet::next(&dta.folder(), InstanceKind::Dta).unwrap();
+    dta.machine.write(set.state_file(), &state[1..]);
+
+    dta.machine.assert_refuses("differs from the original", || {
+        let configuration = ConfigBackup::capture(&dta.instance, InstanceKind::Dta)?;
+        let (log, scope) = (dta.log_dir(), BackupScope::Full);
+        complete_dta_set(&dta.instance, &set, &backup, configuration, &log, scope)
+    });
+}

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use base::Result;
@@ -12,7 +12,7 @@ use base::error::failed;
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lets watched work show that it is still advancing.
-pub(super) struct Progress(Sender<()>);
+pub(super) struct Progress(pub(super) SyncSender<()>);
 
 impl Progress {
     /// Fails once the watchdog has given up, so that work on a mount that thaws does not go on unobserved.
@@ -27,7 +27,7 @@ pub(super) fn watch<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce(&Progress) -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let (sender, reports) = mpsc::channel();
+    let (sender, reports) = mpsc::sync_channel(1024);
     let worker = std::thread::spawn(move || work(&Progress(sender)));
 
     loop {

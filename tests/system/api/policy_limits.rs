@@ -1,5 +1,8 @@
 //! What a customer may ask for, how fast and from where: policies set by an operator, over real processes.
 
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+
 use serde_json::{Value, json};
 
 use crate::api::bad_requests::day;
@@ -160,6 +163,31 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
     let all = "operations = ['client-share', 'server-share', 'time-permit']";
     set(&dta, &customer, all).ok();
     assert_eq!(policy(&dta), json!(state::CustomerPolicy::default()));
+}
+
+#[test]
+fn a_policy_is_not_set_unless_the_authority_has_sent_the_current_one() {
+    let dta = Dta::unlocked("withheld");
+    let customer = TestCustomer::register(&[&dta], "acme");
+    let shown = dta.operator("customer show acme --json").ok();
+    let mut report: Value = serde_json::from_str(&shown).unwrap();
+    report.as_object_mut().unwrap().remove("policy").unwrap();
+    // The same reply answers the question about the release.
+    report["version"] = env!("CARGO_PKG_VERSION").into();
+
+    let socket = customer.arg("withholding.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).skip_until(b'\n').unwrap();
+            writeln!(stream, "{}", json!({ "id": 1, "ok": report })).unwrap();
+        }
+    });
+
+    write_private(&customer.path("policy.toml"), "max_batch = 6");
+    let file = customer.arg("policy.toml");
+    let set = format!("customer policy set acme --file {file:?} --socket {socket:?}");
+    assert_contains(&dta.dta(&set).failed(1), "did not send the current policy");
 }
 
 #[test]

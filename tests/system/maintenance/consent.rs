@@ -237,6 +237,28 @@ fn init_does_not_unlock_a_restored_d_ta_unasked() {
 }
 
 #[test]
+fn a_holder_is_asked_about_a_restore_even_if_the_authority_starts_late() {
+    let world = TestDeployment::new();
+    world.dta("east").lose();
+    let (mut spare, restore) = replacement(&world, "spare", "east");
+    spare.sh(&restore).failed(WAITING);
+    spare.sh("mkfifo -m 600 typed").ok();
+
+    let mut unlock = spare.script(
+        "dta unlock --share ../east-shares/*-unlock-*.share --holder-key ../east.holder --passphrase-file typed",
+    );
+    let unlock = std::thread::spawn(move || unlock.output().unwrap());
+
+    // The command reads the passphrase after it has found no authority.
+    let typed = spare.root.join("typed");
+    let mut keyboard = fs::File::options().write(true).open(typed).unwrap();
+    spare.start();
+    std::io::Write::write_all(&mut keyboard, PASSPHRASE.as_bytes()).unwrap();
+    drop(keyboard);
+    assert_unanswered(&unlock.join().unwrap().into(), Question::TakeOverHsm);
+}
+
+#[test]
 fn a_new_login_service_takes_no_silence_for_yes() {
     let world = TestDeployment::new();
     let (login, _) = world.login_to_be(&[&world.dta("east"), &world.dta("west")]);

@@ -1,14 +1,18 @@
 //! A first ceremony and a restore whose holders never come to the machine. They work in `../home`, and get only the
 //! files that mail would bring.
 
+use std::sync::atomic::Ordering;
+
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::session::SessionRequest;
+use server_support::config;
 
 use super::*;
 use crate::common::fingerprints::{entry_for, fingerprint_flags};
 use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, SavedAnswerFiles};
 use crate::common::pty::{Pty, PtyOptions};
+use crate::reshares::reshare_two_hsms::filtering_socket;
 
 const PLAN: &str = "east-reshare-2.toml";
 const REQUEST: &str = "east-reshare-2-request.txt";
@@ -562,6 +566,34 @@ fn a_handover_commits_only_the_reshare_that_was_confirmed() {
         ended.stdout,
         "the reshare has ended while this command was running",
     );
+}
+
+#[test]
+fn a_handover_is_unfinished_until_the_hsm_has_destroyed_the_temporary_key() {
+    let world = TestDeployment::new();
+    let (mut east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
+    east.servers.clear();
+
+    // Only the running authority goes through the gate, because the doctor compares the files.
+    let file = east.root.join("etc/dta/east/authority.toml");
+    let hsm = config::load::<authority::Config>(&file).unwrap().hsm_socket;
+    let is_shut = filtering_socket(&hsm.with_extension("gate"), hsm, &["destroy-key"]);
+    let edit = |how| format!("sed -i '/^hsm_socket/ {how}' {file:?}");
+    east.sh(&edit("s/[.]sock/.gate/")).ok();
+    east.start();
+    east.sh(&edit("s/[.]gate/.sock/")).ok();
+
+    east.sh(&init).failed(WAITING);
+    take_share(&east, "ann", "").ok();
+    assert_output_contains(
+        east.sh(INIT).failed(5),
+        "the temporary share is not void yet",
+    );
+    assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
+
+    is_shut.store(false, Ordering::Relaxed);
+    assert_output_contains(east.sh(INIT).ok(), "the temporary share is void");
+    east.sh(ADD_CUSTOMER).ok();
 }
 
 #[test]

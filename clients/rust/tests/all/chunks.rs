@@ -131,7 +131,6 @@ async fn chunks_that_are_open_sealed_otherwise_replayed_or_of_another_secret_are
         DtaMisbehaviour::OtherRecipient,
         DtaMisbehaviour::OtherRequest,
         DtaMisbehaviour::OtherSecret,
-        DtaMisbehaviour::NoProof,
         DtaMisbehaviour::OtherPerson,
         DtaMisbehaviour::OtherDays,
         DtaMisbehaviour::FewerPermits,
@@ -140,6 +139,16 @@ async fn chunks_that_are_open_sealed_otherwise_replayed_or_of_another_secret_are
         let (chunks, error) = under(misbehaviour).await;
         assert_eq!(chunks, 0, "{misbehaviour:?}: {error}");
     }
+}
+
+#[tokio::test]
+async fn permits_without_a_proof_are_refused_as_such() {
+    let (chunks, error) = under(DtaMisbehaviour::NoProof).await;
+    assert_eq!(chunks, 0);
+    assert_eq!(
+        error.to_string(),
+        "the share arrived without the requested proof"
+    );
 }
 
 #[tokio::test]
