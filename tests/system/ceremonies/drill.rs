@@ -247,6 +247,24 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     let entry = &logged(&dta, "drill")[0];
     assert_eq!(entry["outcome"], "failed");
     assert!(entry["reason"].as_str().unwrap().contains("MAC"), "{entry}");
+
+    // A drill by email ends with the same verdict, and does not wait for further holders.
+    let by_email = "dta ceremony drill --remote-holders --backup forged.backup";
+    assert_contains(&dta.sh(by_email).failed(6), "is waiting for");
+    for number in [1, 2] {
+        let holder = to_line(&at_the_table(
+            &dta,
+            &dta.share(number),
+            &dta.holder_key(number),
+        ));
+        dta.sh(&format!(
+            "dta answer broken-drill-request.txt --purpose drill --out {number}.txt {holder}"
+        ))
+        .ok();
+    }
+    let printed = dta.sh(by_email).failed(6);
+    assert_contains(&printed, "the drill failed: its MAC is wrong");
+    assert!(!printed.contains("not counted"), "{printed}");
     assert_eq!(dta.status()["drills"][0]["last"], Value::Null);
 
     let other = Dta::unlocked("stranger");
