@@ -221,6 +221,13 @@ KEYS
 exits 1 "several D-TAs: east, west" dta status
 ok "setup asks at a terminal; with two D-TAs the status names both"
 
+mv /lib/systemd/system/dta-hsm@.service .
+systemctl daemon-reload
+exits 1 "systemd has no unit dta-hsm@north" dta init north --module /usr/lib/softhsm/libsofthsm2.so --token-label north
+mv dta-hsm@.service /lib/systemd/system
+systemctl daemon-reload
+ok "an HSM's library is never tried outside the unit's sandbox"
+
 zgrep -q 'self\\-signed' /usr/share/man/man1/dta-setup.1.gz
 bash -c '. /usr/share/bash-completion/completions/dta.bash; complete -p dta' >/dev/null
 (cd /tmp && setpriv --reuid nobody --regid nogroup --clear-groups dta demo --once) >demo.log 2>&1
