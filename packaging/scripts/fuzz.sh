@@ -14,29 +14,23 @@ seconds=${1:-10}
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || missing "$seconds is no number of seconds" "packaging/scripts/fuzz.sh 10"
 shift $(($# > 0))
 
-# libFuzzer's instrumentation needs a nightly compiler. Without one, the script enables it in the installed compiler,
-# which fuzzes the same code. Checking for nightly downloads nothing.
-if RUSTUP_AUTO_INSTALL=0 cargo +nightly --version >/dev/null 2>&1; then
-  compiler="the nightly compiler" toolchain=(+nightly) again="cargo +nightly"
-else
-  compiler="the stable compiler, RUSTC_BOOTSTRAP=1" toolchain=() again="RUSTC_BOOTSTRAP=1 cargo"
-  export RUSTC_BOOTSTRAP=1
-fi
+# libFuzzer's instrumentation is an unstable feature of the compiler. An installed nightly may be too old for the crates.
+export RUSTC_BOOTSTRAP=1
 cargo fuzz --version >/dev/null 2>&1 || missing "cargo-fuzz is not installed" "cargo install --locked cargo-fuzz"
 command -v c++ >/dev/null || missing "libFuzzer needs a C++ compiler" "apt-get install -y --no-install-recommends g++"
 
-all=$(cargo ${toolchain[@]+"${toolchain[@]}"} fuzz list --fuzz-dir tests/fuzz)
+all=$(cargo fuzz list --fuzz-dir tests/fuzz)
 targets=("$@")
 [ ${#targets[@]} -gt 0 ] || mapfile -t targets <<<"$all"
 for target in "${targets[@]}"; do
   grep -qx -- "$target" <<<"$all" || missing "there is no target $target" "one of: $(tr '\n' ' ' <<<"$all")"
 done
 
-echo "building ${#targets[@]} targets with $compiler (the first time, this compiles every crate)"
+echo "building ${#targets[@]} targets (the first time, this compiles every crate)"
 one=()
 [ ${#targets[@]} -ne 1 ] || one=("${targets[0]}")
-cargo ${toolchain[@]+"${toolchain[@]}"} fuzz build --fuzz-dir tests/fuzz ${one[@]+"${one[@]}"}
-triple=$(rustc ${toolchain[@]+"${toolchain[@]}"} -vV | sed -n 's/^host: //p')
+cargo fuzz build --fuzz-dir tests/fuzz ${one[@]+"${one[@]}"}
+triple=$(rustc -vV | sed -n 's/^host: //p')
 binaries=${CARGO_TARGET_DIR:-tests/fuzz/target}/$triple/release
 
 # Some targets write files; in memory that costs nothing.
@@ -61,7 +55,7 @@ for target in "${targets[@]}"; do
     printf '%-24s %10s executions  FAILED\n' "$target" "${runs:-?}"
     grep -E -A3 -m3 'panicked at|ERROR:' "$scratch/log" | head -8 | sed 's/^/    /' || true
     input=$(sed -n 's/.*Test unit written to //p' "$scratch/log" | tail -1)
-    [ -z "$input" ] || echo "    reproduce it: $again fuzz run --fuzz-dir tests/fuzz $target $input"
+    [ -z "$input" ] || echo "    reproduce it: RUSTC_BOOTSTRAP=1 cargo fuzz run --fuzz-dir tests/fuzz $target $input"
   fi
 done
 exit $failed
