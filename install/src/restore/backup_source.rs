@@ -19,8 +19,7 @@ const FILE_MAGIC: [(InstanceKind, &[u8; 12]); 2] = [
 ];
 const PATH_REMEDY: &str = "run this as root, and specify a copy of /var/backups/dta/NAME or /var/backups/dta-login/NAME, or a file written \
     by `dta backup --out`";
-pub(super) const COPY_AGAIN_REMEDY: &str =
-    "copy the folder again, or use an earlier backup with --backup";
+const COPY_AGAIN_REMEDY: &str = "copy the folder again, or use an earlier backup with --backup";
 
 /// The files of one backup.
 pub(super) struct BackupSource {

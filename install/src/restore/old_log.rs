@@ -16,7 +16,6 @@ use cli_support::{InstanceKind, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 use server_support::backup_stamps::BackupStampFile;
 
-use super::backup_source::COPY_AGAIN_REMEDY;
 use super::dta::DtaRestore;
 use super::is_same_path;
 use super::state_swap::{STATE_FILE, rename};
@@ -148,7 +147,7 @@ impl DtaRestore<'_> {
                 .ok_or_else(|| {
                     refused("the folder's copy of the audit log does not verify")
                         .because(error)
-                        .remedy_is(COPY_AGAIN_REMEDY)
+                        .remedy_is("copy the folder again, or restore without that log, which all its backups share")
                 })
         })
     }

@@ -477,6 +477,13 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         ),
         (
             "east",
+            "truncate -s 900 copy/log/journal".to_owned(),
+            "",
+            4,
+            "or restore without that log",
+        ),
+        (
+            "east",
             "mkdir copy/east; mv copy/nightly* copy/east".to_owned(),
             "",
             4,
