@@ -187,7 +187,7 @@ fn a_policy_is_not_set_unless_the_authority_has_sent_the_current_one() {
     write_private(&customer.path("policy.toml"), "max_batch = 6");
     let file = customer.arg("policy.toml");
     let set = format!("customer policy set acme --file {file:?} --socket {socket:?}");
-    assert_contains(&dta.dta(&set).failed(1), "did not send the current policy");
+    assert_contains(dta.dta(&set).failed(1), "did not send the current policy");
 }
 
 #[test]
