@@ -330,7 +330,7 @@ fn the_operators_program_counts_only_if_it_succeeds_and_no_backup_overtakes_it()
     .unwrap();
     let printed = east.sh(
         r#"sed 's/nightly-2/nightly-1/' disk/last-backup >earlier; mkdir bin
-           printf '#!/bin/sh\nexec %s "$@" --root .' "$0" >bin/dta; chmod +x bin/dta
+           printf '#!/bin/sh\nexec "%s" "$@" --root .' "$0" >bin/dta; chmod +x bin/dta
            PATH=$PWD/bin:$PATH RUNTIME_DIRECTORY=. sh chore copy east; cmp began-with disk/last-backup; cat runs"#,
     );
     assert_eq!(printed.ok(), "disk\ndisk\ndisk\n");
