@@ -1,5 +1,6 @@
 //! What holds for the manual as a whole.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::{DOCS, read_guide, sh_blocks, shell};
@@ -102,6 +103,9 @@ fn every_test_that_a_guide_names_exists() {
             }
         }
     }
+    let signatures = sources.split("fn ").skip(1);
+    let defined = BTreeSet::from_iter(signatures.filter_map(|rest| rest.split(['(', '<']).next()));
+
     for guide in ["tests/README.md", "docs/specification/rfc9421.md"] {
         let text = std::fs::read_to_string(root.join(guide)).unwrap();
         let is_test = |name: &&str| {
@@ -112,9 +116,10 @@ fn every_test_that_a_guide_names_exists() {
         let named: Vec<_> = text.split('`').filter(is_test).collect();
         assert!(named.len() >= 8, "{guide}: {named:?}");
         for name in named {
-            let defined = ["(", "<"].map(|next| format!("fn {name}{next}"));
-            let defined = defined.iter().any(|line| sources.contains(line));
-            assert!(defined, "{guide} names {name}, which no file defines");
+            assert!(
+                defined.contains(name),
+                "{guide} names {name}, which no file defines"
+            );
         }
     }
 }
