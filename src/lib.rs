@@ -55,7 +55,9 @@ struct Cli {
     command: TopLevelCommand,
 }
 
+// Only the command that is called gets its arguments defined. To see those of all, call `Command::build` first.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 enum TopLevelCommand {
     Demo(commands::demo::DemoArgs),
     Dev(install::DevArgs),
@@ -73,7 +75,6 @@ enum TopLevelCommand {
     /// Renew the certificate of a proxy, a portal or a console.
     #[command(subcommand)]
     Certificate(install::CertificateCommand),
-    /// Run the process that loads the PKCS#11 module.
     Hsm(HsmArgs),
     /// Run the private authority process. The program dta-authority contains only this process.
     #[command(after_help = "Example: dta authority --config /etc/dta/authority.toml")]
@@ -162,7 +163,6 @@ enum TopLevelCommand {
     #[command(subcommand)]
     Customer(commands::customer::CustomerCommand),
     Backup(commands::backup::BackupArgs),
-    /// Request shares and time permits from D-TAs, as a customer.
     Request(commands::request::RequestArgs),
     /// Sign in manually with a test device and a test M-Pin server.
     #[command(subcommand)]
@@ -185,7 +185,7 @@ enum TopLevelCommand {
     Manual(commands::manual::ManualArgs),
 }
 
-/// Run the process that loads the PKCS#11 module, check an HSM, or list, add and remove the HSMs of a running D-TA.
+/// Run the process that loads the PKCS#11 module.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta hsm --config /etc/dta/hsm.toml\n  dta hsm list",
@@ -359,7 +359,9 @@ fn run(command: TopLevelCommand) -> Result {
         TopLevelCommand::Certificate(command) => install::run_certificate(command),
         TopLevelCommand::Ping(args) => install::ping(&args),
         TopLevelCommand::Manual(args) => {
-            commands::manual::manual(&args, help::build(Cli::command()))
+            // `dta help` would get an empty page for each command.
+            let program = Cli::command().disable_help_subcommand(true);
+            commands::manual::manual(&args, help::build(program))
         }
         TopLevelCommand::Clock(command) => commands::clock::run_clock(command),
         TopLevelCommand::Authority {

@@ -261,7 +261,7 @@ fn hidden(name: &str, command: &Command) -> Vec<String> {
 
 #[test]
 fn no_help_hint_or_page_names_a_hidden_command() {
-    let hidden = hidden("dta", &Cli::command());
+    let hidden = hidden("dta", &help::build(Cli::command()));
     assert!(
         hidden.contains(&"dta backup catch-up".to_owned()),
         "{hidden:?}"

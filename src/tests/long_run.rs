@@ -63,7 +63,6 @@ fn faults_in(root: &Path) -> String {
     assert!(output.status.success() || !faults.is_empty());
 
     let mut program = with_any_values(Cli::command());
-    program.build();
     let printed = String::from_utf8(output.stdout).unwrap();
     let commands = Vec::from_iter(printed.replace("\\\n", " ").lines().flat_map(commands_in));
     assert!(commands.len() > 30, "{commands:?}\n{faults}");

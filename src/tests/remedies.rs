@@ -15,7 +15,6 @@ const PLACEHOLDER: &str = "\u{1}";
 #[test]
 fn every_command_in_a_message_or_an_alert_parses() {
     let mut program = with_any_values(Cli::command());
-    program.build();
     let mut faults = Vec::new();
     let mut count = 0;
     for (path, text) in sources() {
@@ -36,7 +35,6 @@ fn every_command_in_a_message_or_an_alert_parses() {
 #[test]
 fn a_wrong_or_incomplete_command_is_found() {
     let mut program = with_any_values(Cli::command());
-    program.build();
     for (text, is_right) in [
         ("run `dta audit archive --out {} --remove`", true),
         ("see `dta audit archive`", true),
@@ -182,7 +180,8 @@ fn takes_value(command: &Command, flag: &str) -> bool {
 }
 
 /// Lets every argument take a placeholder as its value.
-pub(super) fn with_any_values(command: Command) -> Command {
+pub(super) fn with_any_values(mut command: Command) -> Command {
+    command.build();
     command
         .mut_args(|argument| match argument.get_action().takes_values() {
             true => argument.value_parser(clap::value_parser!(String)),

@@ -28,7 +28,7 @@ use mpin::Encoding;
 pub(crate) use server_support::process::run_blocking;
 use wire::api::KeyVersion;
 
-/// `dta request`
+/// Request shares and time permits from D-TAs, as a customer.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RequestArgs {
     #[command(subcommand)]
