@@ -34,18 +34,27 @@ needs "systemd-analyze" 'systemd-analyze --version' \
 needs "Valgrind" 'valgrind --version' \
   constant_time::
 
-# tests/instructions.toml has the counts of this compiler's code.
-needs "Valgrind, and Rust 1.100" 'valgrind --version && [[ $(rustc --version) == "rustc 1.100."* ]]' \
+# tests/instructions.toml has the counts of this compiler's code, on this kind of processor.
+needs "Valgrind, Rust 1.100, and x86-64 with ADX" \
+  'valgrind --version && [[ $(rustc --version) == "rustc 1.100."* ]] && grep -qw adx /proc/cpuinfo' \
   _more_instructions_than_recorded
 
 needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/softhsm/libsofthsm2.so' \
   '(test(/^compat::/) - test(every_))' holder_page::earlier_releases::
 
+# The machine's files are in TMPDIR, and `dta` copies a backup neither to their file system nor to memory.
+needs "a disk at /var/tmp, and 4 GB in /dev/shm from which programs can run" \
+  '[ $(stat -c %d "$TMPDIR") != $(stat -c %d /var/tmp) ] && [ $(stat -fc %T /var/tmp) != tmpfs ]' \
+  '(test(maintenance::off_site::) - test(the_operators_program_counts_) - test(::a_check_))' \
+  '(test(maintenance::incremental_backup::) - test(::a_change_) - test(::the_doctor_))' \
+  compat::the_off_site_copy_
+
 needs "root, to become another user" '[ $EUID = 0 ] && setpriv --reuid 47110 --bounding-set=-dac_override true' \
   a_directory_that_cannot_be_listed \
   a_foreign_user_is_turned_away a_monitoring_user_may_only_look root_leaves_no_file_of_its_own a_command_with_sudo_ \
   a_listed_operator_adds_only_ an_operator_without_root_leads_ roots_private_environment_ dev_needs_no_root \
-  an_unreadable_file_for_the_stick_ links::tests::as_root_ maintenance::shared_directories::
+  an_unreadable_file_for_the_stick_ links::tests::as_root_ maintenance::shared_directories:: \
+  an_hsm_is_checked_as_the_user_ the_python_package_repeats_no_costly_step
 
 needs "the right to look into other processes (CAP_SYS_PTRACE)" 'setpriv --inh-caps +sys_ptrace true' \
   _is_gone_when_the_next_ no_share_proof_or_hash_of_one_is_in_any_log_or_file storage::startup_reads::

@@ -44,10 +44,10 @@ const MODULES: [&str; 4] = [
 #[macro_export]
 macro_rules! enable_test_server {
     () => {
-        /// Not a real test: `hsm::harness` runs it as the `dta hsm` process.
         #[test]
+        #[ignore = "`hsm::harness` runs it as the `dta hsm` process"]
         fn dta_hsm_test_server() {
-            $crate::harness::serve_if_asked();
+            $crate::harness::serve();
         }
     };
 }
@@ -62,15 +62,7 @@ pub struct HsmTestServer {
 impl HsmTestServer {
     /// Serves the token of any `hsm.toml` from this test binary, with `environment` added.
     pub fn start(config: &Path, environment: &[(OsString, OsString)]) -> Result<Self, HsmError> {
-        let this =
-            std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
-        let mut command = Command::new(this);
-        command
-            .arg(SERVER_TEST)
-            .arg("--nocapture")
-            .arg("--test-threads=1");
-        command.env(CONFIG_VARIABLE, config);
-        Self::launch(command, config, environment)
+        Self::launch(server_command(config)?, config, environment)
     }
 
     /// Runs `exe hsm --config FILE`: the real binary.
@@ -155,6 +147,18 @@ impl SoftHsm {
         Ok(Self {
             server: None,
             label,
+            directory,
+        })
+    }
+
+    /// Takes over a copy of another token's [`directory`](Self::directory).
+    pub fn from_copy(directory: tempfile::TempDir) -> Result<Self, HsmError> {
+        write_softhsm_conf(directory.path())?;
+        let config = Config::read(&directory.path().join("hsm.toml"))?;
+
+        Ok(Self {
+            server: None,
+            label: config.token_label,
             directory,
         })
     }
@@ -290,19 +294,23 @@ pub fn officer(
     token: &HsmTokenId,
     environment: &[(OsString, OsString)],
 ) -> Result<SecurityOfficer, HsmError> {
-    let this = std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
-    let mut command = Command::new(this);
-    command.args([SERVER_TEST, "--nocapture", "--test-threads=1"]);
-    command.env(CONFIG_VARIABLE, config);
+    let mut command = server_command(config)?;
     command.envs(environment.iter().map(|(name, value)| (name, value)));
     SecurityOfficer::launch(command, token)
 }
 
-/// Runs as `dta hsm` if the harness started this test binary for that purpose. Otherwise does nothing.
-pub fn serve_if_asked() {
-    let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
-        return;
-    };
+/// This test binary, with the arguments that make it call [`serve`].
+fn server_command(config: &Path) -> Result<Command, HsmError> {
+    let this = std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
+    let mut command = Command::new(this);
+    command.args([SERVER_TEST, "--ignored", "--nocapture", "--test-threads=1"]);
+    command.env(CONFIG_VARIABLE, config);
+    Ok(command)
+}
+
+/// Runs as `dta hsm`, in a test binary that the harness has started for that purpose.
+pub fn serve() {
+    let config = std::env::var_os(CONFIG_VARIABLE).expect("the harness names a configuration");
 
     let code = match crate::server::run_process(Path::new(&config), LastPinAttemptPolicy::Spare) {
         Ok(()) => 0,
@@ -344,12 +352,7 @@ fn create_token(directory: &Path, label: &str) -> Result<(), HsmError> {
     write_private(&path("pin"), &pin)?;
     write_private(&path("so-pin"), &so_pin)?;
 
-    let tokens = path("tokens");
-    let conf = format!(
-        "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
-        tokens.display()
-    );
-    write_private(&path("softhsm2.conf"), &conf)?;
+    write_softhsm_conf(directory)?;
 
     let config = format!(
         "module = {module:?}\ntoken_label = {label:?}\npin_file = \"pin\"\nsocket = \"hsm.sock\"\n"
@@ -357,6 +360,14 @@ fn create_token(directory: &Path, label: &str) -> Result<(), HsmError> {
     write_private(&path("hsm.toml"), &config)?;
 
     initialise(&path("softhsm2.conf"), label, (&pin, &so_pin))
+}
+
+fn write_softhsm_conf(directory: &Path) -> Result<(), HsmError> {
+    let conf = format!(
+        "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
+        directory.join("tokens").display()
+    );
+    write_private(&directory.join("softhsm2.conf"), &conf)
 }
 
 /// softhsm2-util accepts PINs only on its command line. That is acceptable here, since they protect only a throw-away

@@ -317,9 +317,8 @@ mod tests {
 
     #[test]
     fn without_a_terminal_nobody_is_asked() {
-        if terminal_io::can_ask() {
-            return;
-        }
+        assert!(!terminal_io::can_ask(), "run `cargo test </dev/null`");
+
         let error = open_key(Path::new("alice.holder"), None).unwrap_err();
         assert_eq!(
             error.to_string(),

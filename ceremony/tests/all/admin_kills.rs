@@ -26,12 +26,11 @@ use crate::admin_fixture::{AdminSetFixture, share_files};
 const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
 
-/// Not a real test: the child process that the parent kills.
+/// The child process that the parent kills.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn renewal() {
-    let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
-        return;
-    };
+    let directory = PathBuf::from(std::env::var_os(DIRECTORY).unwrap());
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let from = read("from");
     let out = read("out");
@@ -85,7 +84,12 @@ impl RenewalProcess {
         write("out", out);
         write("config", hsm.config_path().to_str().unwrap());
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["admin_kills::renewal", "--exact", "--nocapture"])
+            .args([
+                "admin_kills::renewal",
+                "--exact",
+                "--ignored",
+                "--nocapture",
+            ])
             .arg("--test-threads=1")
             .envs([hsm.environment()])
             .env(DIRECTORY, fixture.path(""))

@@ -39,12 +39,11 @@ fn passphrase() -> Passphrase {
     Passphrase::existing("a passphrase for tests".into()).unwrap()
 }
 
-/// Not a real test: the process that the tests below break. The directory contains the plan and the holders' keys.
+/// The process that the tests below break. The directory contains the plan and the holders' keys.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn a_ceremony_in_a_process_of_its_own() {
-    let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
-        return;
-    };
+    let directory = PathBuf::from(std::env::var_os(DIRECTORY).unwrap());
     let hsm = HsmClient::connect(Path::new(&std::env::var_os(SOCKET).unwrap())).unwrap();
     let plan = plan::parse_plan(&fs::read_to_string(directory.join("plan.toml")).unwrap()).unwrap();
     let open = |holder: &plan::PlannedHolder| {
@@ -96,6 +95,7 @@ impl InitCrashFixture {
             .args([
                 "init_crash_points::a_ceremony_in_a_process_of_its_own",
                 "--exact",
+                "--ignored",
                 "--nocapture",
                 "--test-threads=1",
             ])

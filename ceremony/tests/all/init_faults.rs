@@ -151,12 +151,11 @@ const KILL_AT: &str = "DTA_CEREMONY_TEST_KILL_AT";
 const KILL_IN: &str = "DTA_CEREMONY_TEST_KILL_IN";
 const KILL_SOCKET: &str = "DTA_CEREMONY_TEST_KILL_SOCKET";
 
-/// Not a real test: the process that the next test kills.
+/// The process that the next test kills.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn a_ceremony_to_be_killed() {
-    let Some(at) = std::env::var_os(KILL_AT) else {
-        return;
-    };
+    let at = std::env::var_os(KILL_AT).unwrap();
     let dir = PathBuf::from(std::env::var_os(KILL_IN).unwrap());
     let hsm = HsmClient::connect(Path::new(&std::env::var_os(KILL_SOCKET).unwrap())).unwrap();
     let holders = [holder("holder-1"), holder("holder-2")];
@@ -189,6 +188,7 @@ mod slow {
                 .args([
                     "init_faults::a_ceremony_to_be_killed",
                     "--exact",
+                    "--ignored",
                     "--test-threads=1",
                 ])
                 .env(KILL_AT, at.to_string())

@@ -28,12 +28,11 @@ const PASSPHRASE: &str = "a passphrase for tests";
 /// A token becomes slow once killed recoveries have left thousands of keys on it.
 const ROUNDS_PER_TOKEN: u32 = 60;
 
-/// Not a real test: the child process that the parent kills.
+/// The child process that the parent kills.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn recovery() {
-    let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
-        return;
-    };
+    let directory = PathBuf::from(std::env::var_os(DIRECTORY).unwrap());
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let name = read("name");
     let passphrase = Passphrase::existing(PASSPHRASE.into()).unwrap();
@@ -93,7 +92,12 @@ fn child(lost: &LostHsmFixture, name: &str) -> Command {
     std::fs::write(lost.path("name"), name).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap());
     child
-        .args(["recover_kills::recovery", "--exact", "--nocapture"])
+        .args([
+            "recover_kills::recovery",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
         .arg("--test-threads=1")
         .env(DIRECTORY, lost.path(""));
     child

@@ -21,7 +21,12 @@ fn keys_cannot_leave_the_token_even_with_the_pin_in_hand() {
     softhsm.stop();
     let (name, value) = softhsm.environment();
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["attributes::attacker", "--exact", "--nocapture"])
+        .args([
+            "attributes::attacker",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
         .env(name, value)
         .env(PROBE_VARIABLE, softhsm.pin_file())
         .output()
@@ -33,12 +38,11 @@ fn keys_cannot_leave_the_token_even_with_the_pin_in_hand() {
     );
 }
 
-/// Not a real test: calls the library directly, in a process with the token's SOFTHSM2_CONF.
+/// Calls the library directly, in a process with the token's SOFTHSM2_CONF.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn attacker() {
-    let Some(pin_file) = std::env::var_os(PROBE_VARIABLE) else {
-        return;
-    };
+    let pin_file = std::env::var_os(PROBE_VARIABLE).unwrap();
     let pin = std::fs::read_to_string(pin_file).unwrap();
     let pkcs11 = Pkcs11::new(harness::softhsm_module().unwrap()).unwrap();
     pkcs11

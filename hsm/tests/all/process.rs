@@ -375,12 +375,11 @@ fn a_foreign_user_is_turned_away_by_the_kernels_word_and_an_allowed_one_is_not()
     assert_eq!(as_nobody(&softhsm), "served");
 }
 
-/// Not a real test: the foreign user runs it.
+/// The foreign user runs it.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn foreign_peer() {
-    let Some(socket) = std::env::var_os(PEER_VARIABLE) else {
-        return;
-    };
+    let socket = std::env::var_os(PEER_VARIABLE).unwrap();
     let outcome = match HsmClient::connect(Path::new(&socket)) {
         Ok(_) => "served".to_owned(),
         Err(error) => error.to_string(),
@@ -393,7 +392,12 @@ fn as_nobody(softhsm: &SoftHsm) -> String {
     let exe = softhsm.directory().join("peer");
     install(&std::env::current_exe().unwrap(), &exe, "0755");
     let output = Command::new(&exe)
-        .args(["process::foreign_peer", "--exact", "--nocapture"])
+        .args([
+            "process::foreign_peer",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
         .env(PEER_VARIABLE, softhsm.socket())
         .uid(65_534)
         .gid(65_534)

@@ -12,7 +12,7 @@ pub(crate) fn executable(softhsm: &SoftHsm) -> PathBuf {
     let script = softhsm.directory().join("dta");
     let this = std::env::current_exe().unwrap();
     let line = format!(
-        "DTA_HSM_TEST_SERVER_CONFIG=\"$3\" exec \"{}\" dta_hsm_test_server --nocapture",
+        "DTA_HSM_TEST_SERVER_CONFIG=\"$3\" exec \"{}\" dta_hsm_test_server --ignored --nocapture",
         this.display()
     );
     write_script(&script, &line);

@@ -11,11 +11,12 @@ pub const ROUNDS: usize = 4;
 /// Runs the ignored test `child` under Valgrind, and compares its counts with the recorded ones. It must call
 /// [`counted`] [`ROUNDS`] times for each name, in this order.
 pub fn assert_recorded_counts(child: &str, names: &[&'static str]) -> BTreeMap<&'static str, u64> {
+    assert!(
+        option_env!("DTA_CHECKED_BUILD").is_some(),
+        "other settings of the compiler give other counts, so run this test with packaging/scripts/test.sh"
+    );
+
     let counts = count(child, names);
-    // Other settings of the compiler give other counts.
-    if option_env!("DTA_CHECKED_BUILD").is_none() {
-        return counts;
-    }
     let file = crate::workspace_path("tests/instructions.toml");
     let mut figures: BTreeMap<String, BTreeMap<String, u64>> =
         toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
@@ -26,14 +27,16 @@ pub fn assert_recorded_counts(child: &str, names: &[&'static str]) -> BTreeMap<&
         figures.entry(processor()).or_default().extend(renewed);
         fs::write(&file, toml::to_string(&figures).unwrap()).unwrap();
     }
-    if let Some(figures) = figures.get(&processor()) {
-        for (name, count) in &counts {
-            let recorded = figures[*name];
-            assert!(
-                (recorded * 90..=recorded * 103).contains(&(count * 100)),
-                "{name}: {count} instructions, recorded are {recorded}; see docs/design/performance.md"
-            );
-        }
+
+    let figures = figures
+        .get(&processor())
+        .expect("tests/instructions.toml has the counts of this processor");
+    for (name, count) in &counts {
+        let recorded = figures[*name];
+        assert!(
+            (recorded * 90..=recorded * 103).contains(&(count * 100)),
+            "{name}: {count} instructions, recorded are {recorded}; see docs/design/performance.md"
+        );
     }
     counts
 }

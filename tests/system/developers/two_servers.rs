@@ -12,12 +12,12 @@ use crate::common::process::{CommandOutput, ServerProcess, free_port};
 
 const ARGUMENTS: &str = "DTA_TEST_TWO_SERVERS";
 
-/// Not a real test: [`start`] runs it as the example's process.
+/// The example's process, for [`start`].
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn one_of_two_servers() {
-    if let Ok(line) = std::env::var(ARGUMENTS) {
-        example::run(&Vec::from_iter(line.split(' ').map(String::from))).unwrap();
-    }
+    let line = std::env::var(ARGUMENTS).unwrap();
+    example::run(&Vec::from_iter(line.split(' ').map(String::from))).unwrap();
 }
 
 /// Starts the example with the share of this D-TA alone.
@@ -29,6 +29,7 @@ fn start(customer: &TestCustomer, dta: &Dta, place: &str, rest: &str) -> ServerP
     command
         .args([
             "--exact",
+            "--ignored",
             "developers::two_servers::one_of_two_servers",
             "--nocapture",
         ])

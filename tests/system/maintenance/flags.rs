@@ -184,14 +184,16 @@ fn an_hsm_is_checked_as_the_user_who_will_use_it() {
             "cp \"$0\" program; ./program hsm check --config etc/dta/east/hsm.toml --user nobody",
         )
     };
-    if !rustix::process::geteuid().is_root() {
-        return assert_output_contains(check().failed(2), "only root can test as another user");
-    }
     let refused = check();
     assert_output_contains(&refused.stdout, "usermod -aG GROUP dta-hsm");
     refused.failed(5);
     east.sh("chown -R nobody var/lib/dta-hsm").ok();
     assert_output_contains(check().ok(), "the library was loaded as nobody");
+
+    let as_nobody = east.sh(
+        "chmod -R a+rX etc; setpriv --reuid nobody ./program hsm check --config etc/dta/east/hsm.toml --user root",
+    );
+    assert_output_contains(as_nobody.failed(2), "only root can test as another user");
 }
 
 #[test]

@@ -140,9 +140,7 @@ fn the_doctor_reports_a_full_backup_that_has_stopped_before_the_log() {
 #[test]
 fn a_copy_that_is_killed_at_any_rename_can_be_restored_with_its_log() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(&format!("{ADD_CUSTOMER}; cp -a {COPY} before"))
         .ok();
 
@@ -169,9 +167,7 @@ fn a_copy_that_is_killed_at_any_rename_can_be_restored_with_its_log() {
 #[test]
 fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_everything() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let inode = journal_inode(&east, COPY);
     let check = format!("dta restore {COPY} --check");
 
@@ -209,9 +205,7 @@ fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_every
 #[test]
 fn an_increment_is_added_only_to_the_recorded_copy_of_its_full_backup() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let assert_full_copy = || {
         copy_as_the_unit(&east);
         assert_eq!(stamp(&east, "last-copy")["incremental"], Value::Null);
@@ -238,9 +232,7 @@ fn an_increment_is_added_only_to_the_recorded_copy_of_its_full_backup() {
 #[test]
 fn the_operators_own_program_is_recorded_as_a_full_copy_and_makes_one() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(&format!(
         r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup
            printf X | dd of={COPY}/log/journal bs=1 seek=200 conv=notrunc; {ADD_CUSTOMER}"#
@@ -255,9 +247,7 @@ fn the_operators_own_program_is_recorded_as_a_full_copy_and_makes_one() {
 #[test]
 fn no_reshare_rests_on_an_incremental_copy() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(ADD_CUSTOMER).ok();
     copy_as_the_unit(&east);
 

@@ -58,7 +58,7 @@ impl TestDeployment {
         write_private(&directory.path().join("pin"), "904711");
 
         let device = |it: &tempfile::TempDir| it.path().metadata().unwrap().dev();
-        let away = ["/tmp", "/var/tmp", "/dev/shm"]
+        let away = ["/var/tmp", "/tmp", "/dev/shm"]
             .into_iter()
             .flat_map(tempfile::tempdir_in)
             .find(|it| device(it) != device(&directory))

@@ -5,18 +5,12 @@ use super::*;
 const FOLDER: &str = "var/backups/dta/east";
 const COPY: &str = "../away/east";
 
-/// A D-TA that copies to `../away`. `None` where only memory can play the other machine's disk, which is refused.
-pub(super) fn copying_dta(world: &TestDeployment) -> Option<DeployedMachine> {
+/// A D-TA that copies to `../away`. That must be a disk, so list the test in `tests/needs.sh`.
+pub(super) fn copying_dta(world: &TestDeployment) -> DeployedMachine {
     let east = world.dta("east");
     let copied = east.sh("dta backup --root . --copy-to ../away");
-
-    let away = world.path().join("away").canonicalize().unwrap();
-    if away.starts_with("/dev/shm") {
-        assert_output_contains(copied.failed(4), "this machine's memory");
-        return None;
-    }
     assert_output_contains(copied.ok(), "as every later backup will be");
-    Some(east)
+    east
 }
 
 pub(super) fn assert_copied(east: &DeployedMachine) {
@@ -36,9 +30,7 @@ fn write_program(east: &DeployedMachine, text: &str) {
 #[test]
 fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let changed = |machine: &DeployedMachine, command: &str| {
         json(machine.sh(&format!("{command} --json")))["changed"] == true
     };
@@ -102,9 +94,7 @@ fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
 #[test]
 fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let copy_to = |directory: &str| east.sh(&format!("dta backup --root . --copy-to {directory}"));
     assert_copied(&east);
 
@@ -130,9 +120,7 @@ fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
 #[test]
 fn the_written_program_still_copies_after_the_operator_has_added_a_command() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup; timeout 300 "$0" backup"#)
         .ok();
     assert_copied(&east);
@@ -141,9 +129,7 @@ fn the_written_program_still_copies_after_the_operator_has_added_a_command() {
 #[test]
 fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
         .ok();
 
@@ -178,9 +164,7 @@ fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
 #[test]
 fn a_missing_mount_fails_the_backup_and_the_doctor() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
 
     // The directory below the mount is on a disk that has neither the root nor the backup folder.
     east.sh(&format!(
@@ -208,11 +192,9 @@ fn a_missing_mount_fails_the_backup_and_the_doctor() {
 #[test]
 fn another_d_ta_of_the_same_name_does_not_take_the_copy_over() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let other_world = TestDeployment::new();
-    let staging = copying_dta(&other_world).unwrap();
+    let staging = copying_dta(&other_world);
     let away = world.path().join("away").canonicalize().unwrap();
 
     // The program of release 0.9.0.
@@ -244,9 +226,7 @@ fn another_d_ta_of_the_same_name_does_not_take_the_copy_over() {
 #[test]
 fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(&format!(
         "cp -a {COPY} before; cp {FOLDER}/last-copy recorded"
     ))
@@ -285,9 +265,7 @@ fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
 #[test]
 fn a_file_that_reads_back_differently_fails_the_copy() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
 
     // This file gives other bytes at each reading.
     let copied = east.sh(&format!(
@@ -339,9 +317,7 @@ fn the_operators_program_counts_only_if_it_succeeds_and_no_backup_overtakes_it()
 #[test]
 fn a_restore_below_another_root_never_writes_to_the_off_site_backup() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     east.sh(&format!("cp -a {COPY} ../before")).ok();
     east.lose();
 
@@ -415,9 +391,7 @@ fn a_check_takes_no_word_of_another_d_tas_token() {
 #[test]
 fn copy_to_says_if_a_reboot_would_lose_the_mount() {
     let world = TestDeployment::new();
-    let Some(east) = copying_dta(&world) else {
-        return;
-    };
+    let east = copying_dta(&world);
     let copy_to = || east.sh("dta backup --root . --copy-to ../away").stderr;
 
     east.sh("touch etc/fstab").ok();

@@ -16,12 +16,11 @@ use crate::common::*;
 /// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_CRASH";
 
-/// Runs only in a child process. Appends and signs until killed, and prints which entries are durable.
+/// Appends and signs until killed, and prints which entries are durable.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn child() {
-    let Some(directory) = std::env::var_os(CHILD) else {
-        return;
-    };
+    let directory = std::env::var_os(CHILD).unwrap();
     let fixture = LogFixture::new();
     let options = LogOptions {
         reserve_bytes: 4096,
@@ -56,7 +55,7 @@ fn recovered_number(size: u64, writer: u64, number: u64) -> u64 {
 /// Lets the child run for a while, kills it, and returns what it acknowledged.
 fn run_and_kill(directory: &Path, after: Duration) -> BTreeMap<u64, u64> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::child", "--nocapture"])
+        .args(["--exact", "--ignored", "crash::child", "--nocapture"])
         .env(CHILD, directory)
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit())

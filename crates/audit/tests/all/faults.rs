@@ -24,12 +24,11 @@ const ANCHOR: &str = "DTA_TEST_AUDIT_ANCHOR";
 /// The environment variable that makes [`child`] only clear the latch.
 const UNBLOCK: &str = "DTA_TEST_AUDIT_UNBLOCK";
 
-/// Runs only in a child process. Appends events on command and prints each result.
+/// Appends events on command and prints each result.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn child() {
-    let Some(directory) = std::env::var_os(CHILD) else {
-        return;
-    };
+    let directory = std::env::var_os(CHILD).unwrap();
     // Long enough for a busy disk. One test waits for the whole timeout.
     let max_wait = Duration::from_secs(3);
     let clock = Arc::new(JumpingClock::default());
@@ -134,7 +133,7 @@ impl FaultyDiskProcess {
         let control = fixture.root.path().join("fault");
         fs::write(&control, fault).unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "faults::child", "--nocapture"])
+            .args(["--exact", "--ignored", "faults::child", "--nocapture"])
             .env(CHILD, fixture.dir())
             .env("DTA_FAULT", &control)
             .env("LD_PRELOAD", shim())

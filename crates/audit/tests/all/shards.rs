@@ -597,12 +597,11 @@ fn a_second_authority_is_refused_before_and_after_a_rotation() {
 /// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_ROTATE";
 
-/// Runs only in a child process: appends and rotates until it is killed.
+/// Appends and rotates until it is killed.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn child() {
-    let Some(directory) = std::env::var_os(CHILD) else {
-        return;
-    };
+    let directory = std::env::var_os(CHILD).unwrap();
     let node = SoftwareNodeKey::new(7);
     let options = LogOptions {
         reserve_bytes: 4096,
@@ -726,7 +725,7 @@ mod slow {
                 drop(fixture.create());
             }
             let mut child = Command::new(std::env::current_exe().unwrap())
-                .args(["--exact", "shards::child", "--nocapture"])
+                .args(["--exact", "--ignored", "shards::child", "--nocapture"])
                 .env(CHILD, fixture.dir())
                 .stdout(Stdio::piped())
                 .spawn()

@@ -1,6 +1,5 @@
 //! Known-answer tests: RFC 9380, Apache Milagro, and the pinned vectors of our own formats.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use mpin::device::{DatedPermit, Device, EphemeralScalar, LoginFactors};
@@ -17,7 +16,6 @@ use crate::common::{legacy_scalar, records_in, unhex, vectors};
 on_both_backends!(
     rfc_9380_j_9_1_and_j_9_2_give_the_published_points,
     the_suite_milagro_is_pinned,
-    every_milagro_record_is_met_byte_for_byte,
     every_milagro_time_permit_is_met_byte_for_byte,
     milagro_permits_open_a_login,
     our_own_suites_and_proofs_are_pinned,
@@ -93,14 +91,16 @@ fn the_suite_milagro_is_pinned<C: Curve>() {
 }
 
 /// Apache Milagro's published records are not ours, so they are kept outside the repository.
-fn every_milagro_record_is_met_byte_for_byte<C: Curve>() {
-    let Some(folder) = std::env::var_os("DTA_OUTSIDE_VECTORS") else {
-        // The harness captures `eprintln!`, and this line must be seen.
-        let skipped = "SKIPPED Apache Milagro's records: set DTA_OUTSIDE_VECTORS to the folder of milagro_bls381.json\n";
-        return std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-    };
+#[test]
+#[ignore = "needs DTA_OUTSIDE_VECTORS; test.sh runs it if that is set"]
+fn every_milagro_record_is_met_byte_for_byte() {
+    let folder = std::env::var_os("DTA_OUTSIDE_VECTORS")
+        .expect("DTA_OUTSIDE_VECTORS names the folder of milagro_bls381.json");
     let path = PathBuf::from(folder).join("milagro_bls381.json");
-    check_milagro_records::<C>(&records_in(&path), 50);
+    let records = records_in(&path);
+
+    check_milagro_records::<mpin::Blst>(&records, 50);
+    check_milagro_records::<mpin::Zkcrypto>(&records, 50);
 }
 
 fn check_milagro_records<C: Curve>(records: &[MilagroVector], count: usize) {

@@ -20,12 +20,11 @@ use crate::{
 const CHILD_JOB: &str = "DTA_STATE_TEST_CHILD";
 const CHILD_DIRECTORY: &str = "DTA_STATE_TEST_DIRECTORY";
 
-/// Not a real test: the process that the parent kills. It prints its progress to standard output.
+/// The process that the parent kills. It prints its progress to standard output.
 #[test]
+#[ignore = "another test runs it as a child process"]
 fn child() {
-    let Some(job) = std::env::var_os(CHILD_JOB) else {
-        return;
-    };
+    let job = std::env::var_os(CHILD_JOB).unwrap();
     let directory = PathBuf::from(std::env::var_os(CHILD_DIRECTORY).unwrap());
     let read = |name: &str| -> TestKeyMaterial {
         serde_json::from_slice(&fs::read(directory.join(name)).unwrap()).unwrap()
@@ -143,6 +142,7 @@ fn start(job: &str, directory: &Path) -> (Child, BufReader<std::process::ChildSt
         .args([
             "tests::kills::child",
             "--exact",
+            "--ignored",
             "--nocapture",
             "--test-threads=1",
         ])

@@ -196,7 +196,6 @@ class MachineCode(unittest.TestCase):
         with patch("os.geteuid", return_value=47110):
             self.assertFalse(self.is_loaded())
 
-    @unittest.skipIf(os.geteuid() != 0, "only root can give a directory away")
     def test_root_neither_reads_nor_writes_in_another_users_home(self) -> None:
         os.chown(self.home, 47110, -1)
         self.assertFalse(self.is_loaded())
@@ -204,7 +203,6 @@ class MachineCode(unittest.TestCase):
             self.assertFalse(self.is_loaded())
         self.assertEqual(os.listdir(self.home), ["cache"])
 
-    @unittest.skipIf(os.geteuid() != 0, "only root can give a link away")
     def test_another_users_link_in_a_sticky_directory_is_not_followed(self) -> None:
         link = self.file.parent
         link.parent.chmod(0o1777)
