@@ -4,20 +4,22 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::PostgresConnectOptions;
 
 /// A script that stops the server when the script's standard input closes. So no server outlives its test, however the
 /// test ends.
 const SUPERVISOR: &str = r#""$1" -D data >>log 2>&1 </dev/null & read -r keep; kill -QUIT $! 2>/dev/null; wait; [ -n "$keep" ] || rm -rf "$PWD""#;
+
+const SHARED_SETTINGS: &str = "fsync = off\nmax_connections = 500";
 
 /// Whether this run of the login's tests is the one on PostgreSQL.
 pub fn is_postgres_run() -> bool {
@@ -37,13 +39,10 @@ pub fn create_from_template(name: &str, directories: &[&Path], make: impl FnOnce
     let lock = File::create(template.with_extension("lock")).unwrap();
     lock.lock().unwrap();
 
-    let copy = |from: &Path, to: &Path| {
-        output_of(Command::new("cp").arg("-aT").args([from, to])).unwrap();
-    };
     if template.exists() {
         drop(lock);
         for (at, directory) in directories.iter().enumerate() {
-            copy(&template.join(at.to_string()), directory);
+            copy_with_modes(&template.join(at.to_string()), directory);
         }
         return;
     }
@@ -51,9 +50,14 @@ pub fn create_from_template(name: &str, directories: &[&Path], make: impl FnOnce
     make();
     let new = tempfile::tempdir_in(templates).unwrap().keep();
     for (at, directory) in directories.iter().enumerate() {
-        copy(directory, &new.join(at.to_string()));
+        copy_with_modes(directory, &new.join(at.to_string()));
     }
     fs::rename(new, template).unwrap();
+}
+
+/// Copies the contents of a directory, with their owners, modes and times.
+pub fn copy_with_modes(from: &Path, to: &Path) {
+    output_of(Command::new("cp").arg("-aT").args([from, to])).unwrap();
 }
 
 /// What one thread has sent to PostgreSQL. Connecting and preparing a statement do not count, because a connection does
@@ -105,17 +109,56 @@ impl PostgresTraffic {
 
 /// A PostgreSQL cluster that has the role `dta`, and listens on a Unix socket in its directory.
 pub struct TestPostgresCluster {
-    directory: tempfile::TempDir,
+    directory: PathBuf,
     port: u16,
     supervisor: Option<Child>,
 }
 
 impl TestPostgresCluster {
-    /// The cluster for all tests of this process that leave the server alone.
+    /// The cluster for all tests that leave the server alone: those of one run of `test.sh`, or else of this process.
     pub fn shared() -> &'static Self {
         static SHARED: LazyLock<TestPostgresCluster> =
-            LazyLock::new(|| TestPostgresCluster::start_new("fsync = off"));
+            LazyLock::new(|| match std::env::var_os("DTA_TEST_TEMPLATES") {
+                Some(run) => TestPostgresCluster::of_the_run(Path::new(&run)),
+                None => TestPostgresCluster::start_new(SHARED_SETTINGS),
+            });
         &SHARED
+    }
+
+    /// The first test starts the server, which stops when the run's directory is removed or `test.sh` has ended.
+    fn of_the_run(run: &Path) -> Self {
+        assert_is_allowed();
+        let lock = File::create(run.join("shared-postgres.lock")).unwrap();
+        lock.lock().unwrap();
+
+        let link = run.join("shared-postgres");
+        if !link.exists() {
+            let mut cluster = Self::start_new(SHARED_SETTINGS);
+            let lifeline = cluster.supervisor.take().unwrap().stdin.unwrap();
+
+            // It holds the supervisor's input open. The end of a test's process group must not reach it.
+            #[expect(clippy::zombie_processes, reason = "it outlives this process")]
+            Command::new("/bin/sh")
+                .args([
+                    "-c",
+                    r#"while [ -d "$0" ] && kill -0 "$DTA_TEST_RUN_PID"; do sleep 1; done"#,
+                ])
+                .arg(run)
+                .stdin(Stdio::null())
+                .stdout(lifeline)
+                .stderr(Stdio::null())
+                .process_group(0)
+                .spawn()
+                .unwrap();
+            symlink(&cluster.directory, &link).unwrap();
+            std::mem::forget(cluster);
+        }
+
+        Self {
+            directory: fs::read_link(link).unwrap(),
+            port: 5432,
+            supervisor: None,
+        }
     }
 
     /// `settings` are lines of `postgresql.conf`.
@@ -145,7 +188,7 @@ impl TestPostgresCluster {
     /// Creates a standby, which follows this cluster once it is started. The primary knows it by the name "standby".
     pub fn create_standby(&self, port: u16) -> Self {
         let standby = Self::empty(port);
-        let host = self.directory.path().display();
+        let host = self.directory.display();
         let port = self.port;
         standby.run_tool(
             "pg_basebackup",
@@ -158,7 +201,7 @@ impl TestPostgresCluster {
     /// Adds lines to `postgresql.conf`. They take effect at the next start.
     pub fn configure(&self, settings: &str) {
         let path = self.path("data/postgresql.conf");
-        let host = self.directory.path().display();
+        let host = self.directory.display();
         let port = self.port;
         let mut file = File::options().append(true).open(path).unwrap();
         writeln!(
@@ -185,7 +228,8 @@ impl TestPostgresCluster {
             .envs(environment.iter().cloned())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(Stdio::null());
+            .stderr(Stdio::null())
+            .process_group(0);
         self.supervisor = Some(command.spawn().unwrap());
 
         let began = Instant::now();
@@ -222,13 +266,16 @@ impl TestPostgresCluster {
     /// Returns the name of a new, empty database that belongs to `dta`.
     pub fn create_database(&self) -> String {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("login{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        // Other processes share the cluster, and a later one may get this one's id.
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let name = format!("login_{now}_{}_{number}", std::process::id());
         self.sql("postgres", &format!("CREATE DATABASE {name} OWNER dta"));
         name
     }
 
     pub fn url(&self, database: &str) -> String {
-        let host = self.directory.path().display();
+        let host = self.directory.display();
         let port = self.port;
         format!("postgres://dta@/{database}?host={host}&port={port}")
     }
@@ -252,22 +299,18 @@ impl TestPostgresCluster {
     pub fn client(&self, name: &str) -> Command {
         let mut command = Command::new(program(name));
         command
-            .env("PGHOST", self.directory.path())
+            .env("PGHOST", &self.directory)
             .env("PGPORT", self.port.to_string())
             .env("PGUSER", "postgres");
         command
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
+        self.directory.join(name)
     }
 
     fn empty(port: u16) -> Self {
-        let is_allowed = std::env::var("DTA_TEST_DATABASE").as_deref() != Ok("none");
-        assert!(
-            is_allowed,
-            "this test needs PostgreSQL, so list it in tests/needs.sh"
-        );
+        assert_is_allowed();
 
         // A socket's path must be short. Where `test.sh` keeps files in memory, it is, and a cluster has a thousand files.
         let parent = Some(std::env::temp_dir()).filter(|path| path.starts_with("/dev/shm"));
@@ -276,7 +319,7 @@ impl TestPostgresCluster {
         chown_to_server(directory.path(), 0o755);
 
         Self {
-            directory,
+            directory: directory.keep(),
             port,
             supervisor: None,
         }
@@ -288,7 +331,7 @@ impl TestPostgresCluster {
 
     fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(program);
-        command.current_dir(self.directory.path());
+        command.current_dir(&self.directory);
         if let Some((uid, gid)) = unprivileged_user() {
             command.uid(uid).gid(gid);
         }
@@ -299,6 +342,8 @@ impl TestPostgresCluster {
 impl Drop for TestPostgresCluster {
     fn drop(&mut self) {
         self.stop();
+        let removed = fs::remove_dir_all(&self.directory);
+        assert!(removed.is_ok() || std::thread::panicking(), "{removed:?}");
     }
 }
 
@@ -325,7 +370,7 @@ impl TestPgBouncer {
         let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
         chown_to_server(directory.path(), 0o755);
         let here = directory.path().display();
-        let there = cluster.directory.path().display();
+        let there = cluster.directory.display();
 
         let mut settings = format!(
             "[databases]\npooled = host={there} port={} dbname={database} user=dta\n[pgbouncer]\nunix_socket_dir = {here}\n\
@@ -370,6 +415,13 @@ impl Drop for TestPgBouncer {
         // Waiting closes its standard input.
         self.supervisor.wait().unwrap();
     }
+}
+
+fn assert_is_allowed() {
+    assert!(
+        std::env::var("DTA_TEST_DATABASE").as_deref() != Ok("none"),
+        "this test needs PostgreSQL, so list it in tests/needs.sh"
+    );
 }
 
 /// The user and the group for the server if the tests run as root, because the server refuses to run as root.

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// Long enough for a slow, busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_PAUSE: Duration = Duration::from_millis(15);
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 
 /// Asserts that `outcome` is an error whose message contains `reason`.
 #[track_caller]
@@ -37,10 +39,20 @@ pub fn assert_refused<T>(outcome: Result<T, impl Display>, reason: &str) {
 #[track_caller]
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !condition() {
+    while !poll(&mut condition) {
         assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Tries `condition` once, and pauses if it fails. Many conditions start a process, so the pause grows with their
+/// cost. Otherwise a test that only waits would take half a core from the others.
+pub fn poll(condition: impl FnOnce() -> bool) -> bool {
+    let began = Instant::now();
+    let holds = condition();
+    if !holds {
+        std::thread::sleep((4 * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
+    }
+    holds
 }
 
 /// Copies a directory with everything in it. `to` may exist already.

@@ -118,6 +118,17 @@ impl LoginInstance {
     }
 
     fn unlocked_dta_by(program: &Path, name: &str) -> Dta {
+        let initialise = || Self::initialised_dta_by(program, name);
+        let mut member = match program == dta() {
+            true => Dta::from_template(name, "for-a-login", initialise),
+            false => initialise(),
+        };
+        member.start();
+        member.unlock(&[1]);
+        member
+    }
+
+    fn initialised_dta_by(program: &Path, name: &str) -> Dta {
         let mut dta = Dta::before_the_ceremony(name, 1, 1);
         dta.program = program.to_owned();
         let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
@@ -127,8 +138,6 @@ impl LoginInstance {
         )
         .unwrap();
         dta.run_ceremony().ok();
-        dta.start();
-        dta.unlock(&[1]);
         dta
     }
 

@@ -26,14 +26,16 @@ pub mod proxy;
 pub mod pty;
 mod replay;
 pub mod rollback;
+pub mod sample;
 pub mod secret_search;
 pub mod shell_commands;
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 use arguments::IntoArguments;
 use ceremony::keys::passphrase::Passphrase;
@@ -41,6 +43,7 @@ use ceremony::keys::{HolderSecrets, key_path};
 use clock::FakeClock;
 use hsm::harness::SoftHsm;
 use process::{CommandOutput, ServerProcess, dta};
+use sql::harness::{copy_with_modes, create_from_template};
 pub use test_support::copy_directory;
 
 /// The passphrase of every test holder.
@@ -73,9 +76,53 @@ impl Dta {
     /// Initialises a D-TA with a quorum of `m` of `n` and starts nothing yet.
     #[track_caller]
     pub fn initialise(name: &str, m: u8, n: u8) -> Self {
-        let dta = Self::before_the_ceremony(name, m, n);
-        dta.run_ceremony().ok();
+        Self::from_template(name, &format!("{m}-of-{n}"), || {
+            let dta = Self::before_the_ceremony(name, m, n);
+            dta.run_ceremony().ok();
+            dta
+        })
+    }
+
+    /// A copy of the D-TA that `initialise` has made for an earlier test of this run, with the same name and `kind`.
+    /// Two D-TAs of one test never come from the same template, so they never have the same keys.
+    pub fn from_template(name: &str, kind: &str, initialise: impl FnOnce() -> Self) -> Self {
+        static TAKEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+        let template = format!("dta-{name}-{kind}");
+        if !TAKEN.lock().unwrap().insert(template.clone()) {
+            return initialise();
+        }
+
+        let [directory, token] = ["dta-test-", "dta-softhsm-"]
+            .map(|prefix| tempfile::TempDir::with_prefix(prefix).expect("a directory"));
+        create_from_template(&template, &[directory.path(), token.path()], || {
+            let original = initialise();
+            copy_with_modes(original.directory.path(), directory.path());
+            copy_with_modes(original.hsm.directory(), token.path());
+            std::fs::remove_file(token.path().join("softhsm2.conf")).expect("a configuration");
+        });
+
+        let hsm = SoftHsm::from_copy(token).expect("a token");
+        let ca_pem = std::fs::read_to_string(directory.path().join("ca.pem")).expect("a CA");
+        let dta = Self::new(name, hsm, directory, ca_pem);
+        dta.write_configuration();
         dta
+    }
+
+    fn new(name: &str, hsm: SoftHsm, directory: tempfile::TempDir, ca_pem: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            hsm,
+            authority: None,
+            proxy: None,
+            port: process::free_port(),
+            ca_pem,
+            clock: None,
+            log_level: "debug",
+            program: dta().to_owned(),
+            has_own_pid_namespaces: false,
+            directory,
+            authority_id: OnceLock::new(),
+        }
     }
 
     /// A 2-of-3 D-TA, initialised, started and unlocked.
@@ -107,22 +154,8 @@ impl Dta {
             .tempdir()
             .expect("a directory");
         let hsm = SoftHsm::new().expect("SoftHSM2 is installed");
-        let port = process::free_port();
         let (ca_pem, cert_pem, key_pem) = pki::certificates();
-        let dta = Self {
-            name: name.to_owned(),
-            hsm,
-            authority: None,
-            proxy: None,
-            port,
-            ca_pem,
-            clock: None,
-            log_level: "debug",
-            program: dta().to_owned(),
-            has_own_pid_namespaces: false,
-            directory,
-            authority_id: OnceLock::new(),
-        };
+        let dta = Self::new(name, hsm, directory, ca_pem);
         for part in ["holders", "anchor"] {
             std::fs::create_dir(dta.path(part)).expect("an empty directory");
         }

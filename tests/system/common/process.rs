@@ -206,7 +206,7 @@ impl ServerProcess {
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, ready: impl Fn() -> bool) {
         let started = Instant::now();
-        while !ready() {
+        while !test_support::poll(&ready) {
             if let Some(status) = self.child.try_wait().expect("our own child") {
                 panic!("ended with {status} before it was {what}:\n{}", self.log());
             }
@@ -215,7 +215,6 @@ impl ServerProcess {
                 "not {what}:\n{}",
                 self.log()
             );
-            std::thread::sleep(Duration::from_millis(10));
         }
     }
 

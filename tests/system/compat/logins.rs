@@ -1,4 +1,4 @@
-//! The fixtures that hold a login. `make check` opens only these after a change to what the login stores.
+//! The fixtures that hold a login.
 
 use sql::harness::TestPostgresCluster;
 
@@ -7,13 +7,16 @@ use crate::reshares::reshare_faults::is_long_run;
 
 #[test]
 fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
-    for (fixture, checks) in fixtures("-login") {
-        holds("open-login.sh", &fixture, None, checks);
+    let mut fixtures = fixtures("-login");
+    for (fixture, checks) in &fixtures {
+        holds("open-login.sh", fixture, None, *checks);
+    }
 
-        // A move copies a database that is upgraded already, so the gate moves only the one with the most in it.
-        if !fixture.starts_with("429f07e") && !is_long_run() {
-            continue;
-        }
+    // A move copies a database that is upgraded already, so the gate moves only the newest, which has the most in it.
+    if !is_long_run() {
+        fixtures.drain(..fixtures.len() - 1);
+    }
+    for (fixture, checks) in fixtures {
         let [there, and_back] = [(); 2].map(|()| {
             TestPostgresCluster::shared().url(&TestPostgresCluster::shared().create_database())
         });

@@ -8,11 +8,12 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::process::{dta, find_chromium};
+use crate::common::sample::shuffled;
 use crate::common::shell_commands::shell;
 use crate::reshares::reshare_faults::is_long_run;
 
-/// Each fixture's commit, its kind, and how many checks its script has for it.
-const FIXTURES: [(&str, &str, usize); 21] = [
+/// Each fixture's commit, its kind, and how many checks its script has for it. The oldest come first.
+const FIXTURES: [(&str, &str, usize); 24] = [
     ("89ee70b", "", 11),
     ("d93f273", "", 11),
     ("d93f273", "-login", 13),
@@ -34,13 +35,21 @@ const FIXTURES: [(&str, &str, usize); 21] = [
     ("e58d71c", "-folders", 26),
     ("b27a60e", "", 21),
     ("b27a60e", "-folders", 26),
+    ("18871cb", "", 21),
+    ("18871cb", "-folders", 26),
+    ("18871cb", "-off-site", 10),
 ];
 
-/// Another fixture has the same formats as each of these, so only the long run opens them.
-const REPETITIONS: [&str; 2] = ["429f07e.tar.gz", "d784589-login.tar.gz"];
+const KINDS: [&str; 5] = ["", "-login", "-group", "-folders", "-off-site"];
 
-/// From this fixture on, `open.sh` also logs in with what the JavaScript package stored in a browser.
-const FIRST_WITH_A_BROWSER: &str = "1b7b87a.tar.gz";
+/// How many fixtures a run opens besides those that every run opens.
+const SAMPLED_FIXTURES: usize = 3;
+
+/// `open-folders.sh` has a check that runs for no other fixture, so every run opens this one.
+const WITH_A_CHECK_OF_ITS_OWN: &str = "1b7b87a-folders.tar.gz";
+
+/// `open.sh` has this many checks for a fixture without the packages' data. They need no browser.
+const CHECKS_WITHOUT_A_BROWSER: usize = 11;
 
 /// Runs a script of `tests/compat` on the program and on files beside it, and returns what it printed. With `moves`,
 /// the login first moves through these databases.
@@ -77,17 +86,34 @@ fn run(script: &str, files: &[&str], moves: Option<&str>) -> String {
 }
 
 /// The fixtures whose names are `COMMIT` and then `kind`, each with its number of checks.
-fn fixtures(kind: &str) -> impl Iterator<Item = (String, usize)> {
-    let of_the_kind = FIXTURES.into_iter().filter(move |(_, one, _)| *one == kind);
-    of_the_kind.map(|(commit, kind, checks)| (format!("{commit}{kind}.tar.gz"), checks))
+fn all_fixtures(kind: &str) -> Vec<(String, usize)> {
+    let of_the_kind = FIXTURES.into_iter().filter(|(_, one, _)| *one == kind);
+    of_the_kind
+        .map(|(commit, kind, checks)| (format!("{commit}{kind}.tar.gz"), checks))
+        .collect()
+}
+
+/// The fixtures of a kind that this run opens: the oldest, the newest, and a sample of those in between. The long run
+/// opens all.
+fn fixtures(kind: &str) -> Vec<(String, usize)> {
+    let mut fixtures = all_fixtures(kind);
+    if !is_long_run() {
+        let left_out = &shuffled(KINDS.into_iter().flat_map(optional_fixtures))[SAMPLED_FIXTURES..];
+        fixtures.retain(|(name, _)| !left_out.contains(name));
+    }
+    fixtures
+}
+
+/// The fixtures of a kind whose checks all run for its oldest or its newest fixture too.
+fn optional_fixtures(kind: &str) -> impl Iterator<Item = String> {
+    let mut fixtures = all_fixtures(kind);
+    fixtures.pop();
+    let in_between = fixtures.into_iter().skip(1).map(|(name, _)| name);
+    in_between.filter(|name| name != WITH_A_CHECK_OF_ITS_OWN)
 }
 
 /// A check that the script skips counts as missing.
 fn holds(script: &str, fixture: &str, moves: Option<&str>, checks: usize) {
-    if REPETITIONS.contains(&fixture) && !is_long_run() {
-        return;
-    }
-
     let printed = run(script, &[fixture], moves);
     let good = printed
         .lines()
@@ -101,9 +127,7 @@ fn every_fixture_is_opened_by_a_test() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let stored = BTreeSet::from_iter(names.filter(|name| name.ends_with(".tar.gz")));
-    let opened = ["", "-login", "-group", "-folders"]
-        .into_iter()
-        .flat_map(fixtures);
+    let opened = KINDS.into_iter().flat_map(all_fixtures);
     assert_eq!(stored, opened.map(|(name, _)| name).collect());
 }
 
@@ -111,15 +135,26 @@ fn every_fixture_is_opened_by_a_test() {
 
 #[test]
 fn everything_that_a_release_stored_opens() {
-    for (fixture, checks) in fixtures("").take_while(|(name, _)| name != FIRST_WITH_A_BROWSER) {
-        holds("open.sh", &fixture, None, checks);
+    for (fixture, checks) in fixtures("") {
+        if checks == CHECKS_WITHOUT_A_BROWSER {
+            holds("open.sh", &fixture, None, checks);
+        }
     }
 }
 
 #[test]
 fn what_the_packages_of_a_release_stored_opens_with_its_d_ta() {
-    for (fixture, checks) in fixtures("").skip_while(|(name, _)| name != FIRST_WITH_A_BROWSER) {
-        holds("open.sh", &fixture, None, checks);
+    for (fixture, checks) in fixtures("") {
+        if checks > CHECKS_WITHOUT_A_BROWSER {
+            holds("open.sh", &fixture, None, checks);
+        }
+    }
+}
+
+#[test]
+fn the_off_site_copy_of_a_release_and_its_pending_seal_key_open() {
+    for (fixture, checks) in fixtures("-off-site") {
+        holds("open-off-site.sh", &fixture, None, checks);
     }
 }
 

@@ -90,12 +90,13 @@ fn a_name_with_nul_is_nobodys() {
 #[test]
 fn a_database_that_cannot_hold_every_name_is_refused() {
     let cluster = sql::harness::TestPostgresCluster::shared();
+    let name = format!("latin{}", std::process::id());
     cluster.sql(
         "postgres",
-        "CREATE DATABASE latin OWNER dta ENCODING 'LATIN1' TEMPLATE template0",
+        &format!("CREATE DATABASE {name} OWNER dta ENCODING 'LATIN1' TEMPLATE template0"),
     );
     assert_error_contains(
-        LoginDatabase::exists(&cluster.server("latin")),
+        LoginDatabase::exists(&cluster.server(&name)),
         "the encoding LATIN1",
     );
 }

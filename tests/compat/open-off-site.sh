@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Opens a fixture of make-off-site.sh with a later program: first the off-site backup on another machine, and then the D-TA itself.
+#   open-off-site.sh PATH-OF-DTA FIXTURE.tar.gz        Prints one line a check; exits 1 if one failed.
+# Needs jq, and at /var/tmp a disk that does not hold TMPDIR.
+set -uo pipefail
+DTA=$(realpath "$1") FIXTURE=$(realpath "$2") HERE=$(dirname "$(realpath "$0")") BAD=0; . "$HERE/folders-lib.sh"; . "$HERE/keys-lib.sh"
+DIR=$(mktemp -d) AWAY=$(mktemp -dp /var/tmp); trap 'finish; rm -rf "$AWAY"' EXIT; cd "$DIR" && tar -xzf "$FIXTURE" || exit 1; export HOME=$DIR
+cheapen kept/passphrase kept/holders/ann.holder
+check() { if "${@:2}" >said 2>&1; then echo "ok   $1"; else echo "FAIL $1: $(tail -n 4 said | tr '\n' ' ')"; BAD=1; fi; }
+cp -a kept/away/. "$AWAY"; E=(--root "$PWD/east")
+# Each machine gets its own copy of the holder's and the customers' files, because they remember the log that they have seen.
+# The old share is from before all that the holder has seen, so she moves her checkpoint file aside, as the manual says.
+unlock() { rm -rf people; cp -a kept people; [ "$1" != old-shares ] || rm -r people/holders/*.seen* people/seen
+  dta unlock --yes --share "kept/$1"/*-ann-*.share --holder-key people/holders/ann.holder --passphrase-file kept/passphrase "${E[@]}"; }
+same_keys() { local name; await dta request key --config people/shop.toml || return
+  for name in shop mill; do dta request server-share --config people/$name.toml --raw | cmp - kept/$name.server-share || return; done; }
+pending() { { dta status --json "${E[@]}" || true; } | jq -ne --argjson count "$1" 'input | [.set.epoch, (.owed | length)] | debug == [3, $count]'; }
+
+# The command ends with 6 where the services must be started.
+restore() { mkdir -p east/var/lib; cp -a kept/east/var/lib/dta-hsm east/var/lib/
+  dta restore "$AWAY/east" "${E[@]}" --yes --non-interactive --accept-older --pin-file kept/east/etc/dta/east/pin --tls-cert kept/tls.pem --tls-key kept/tls.key
+  [ $? = 6 ] && serve east hsm authority proxy; }
+check "the off-site backup from before the reshare is restored" restore
+check "an old share unlocks it" unlock old-shares
+check "it has both master keys" same_keys
+kill $(jobs -p) 2>/dev/null; wait; rm -rf east .local
+
+cp -a kept/east east; mkdir -p east/run/dta/east; OLD=$(dirname "$(<kept/root)")
+grep -rlF "$OLD" east/etc | xargs sed -i "s|$OLD|$PWD|g; s|$(<kept/destination)|$AWAY|g"
+check "the D-TA itself starts" serve east hsm authority proxy
+check "a new share unlocks it" unlock new-shares
+check "it has both master keys" same_keys
+check "its old seal key still waits for a copy" pending 1
+copies() { dta backup "${E[@]}" && dta restore "$AWAY/east" --check "${E[@]}" && pending 0; }
+check "the old program copies into the old folder, and that key is destroyed" copies
+check "the log verifies" dta audit verify "${E[@]}"
+R=kept/records
+check "the records of the first ceremony verify" dta ceremony verify --transcript $R/east-reshare-2/transcript-2.json --plan $R/east-reshare-2.toml \
+  --vkey $R/east-ceremony/authority.vkey --manifest $R/east-ceremony/manifest.json --manifest $R/east-reshare-2/manifest-2.json
+exit $BAD
