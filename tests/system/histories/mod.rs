@@ -4,6 +4,7 @@
 //! exactly what the program prints. After each step, the [invariant] must hold: **the off-site backup, the HSMs and the
 //! shares that the holders were told to keep restore the D-TA, and former holders open nothing.**
 //!
+//! The long run takes 500 seeds, and any other run a sample of them.
 //! `DTA_TEST_HISTORIES=7` or `=100-199` chooses the seeds, and `DTA_TEST_PROGRAM` another `dta`. A seed fixes the steps.
 //! The authority also writes in the background, so a kill may come a little earlier or later in another run.
 
@@ -13,21 +14,23 @@ mod invariant;
 mod machine;
 mod steps;
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
 use self::history::History;
+use crate::common::sample::{shuffled, shuffled_by};
 use crate::reshares::reshare_faults::is_long_run;
 
-const GATE_SEEDS: RangeInclusive<u64> = 1..=24;
-const LONG_SEEDS: RangeInclusive<u64> = 1..=500;
+const SEEDS: RangeInclusive<u64> = 1..=500;
+const MIN_SAMPLED_HISTORIES: usize = 6;
 /// A history spends half of its time waiting for processes and disks.
 const HISTORIES_AT_ONCE: usize = 3;
 
 #[test]
 fn no_history_loses_a_d_ta_or_leaves_it_open_to_former_holders() {
-    let seeds = Mutex::new(seeds());
+    let seeds = Mutex::new(seeds().into_iter());
     let next_seed = || seeds.lock().unwrap().next();
     let failed = Mutex::new(Vec::new());
 
@@ -45,6 +48,19 @@ fn no_history_loses_a_d_ta_or_leaves_it_open_to_former_holders() {
 
     let failed = failed.into_inner().unwrap();
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+}
+
+#[test]
+fn every_sample_has_every_kind_of_step_and_differs_from_the_others() {
+    let all_kinds = BTreeSet::from_iter(SEEDS.flat_map(kinds_of_step));
+    assert!(all_kinds.contains("ReplaceHolder") && all_kinds.contains("FailedSync"));
+
+    let samples = ["1", "2", "3", "4"].map(|commit| sample(shuffled_by(commit, SEEDS)));
+    for seeds in &samples {
+        let kinds = seeds.iter().copied().flat_map(kinds_of_step);
+        assert_eq!(BTreeSet::from_iter(kinds), all_kinds, "{seeds:?}");
+    }
+    assert_eq!(BTreeSet::from(samples).len(), 4);
 }
 
 /// Runs one history. After a failure it prints the seed, the steps so far, and the last commands with their output.
@@ -74,13 +90,34 @@ fn holds_for(seed: u64) -> bool {
     outcome.is_ok()
 }
 
-fn seeds() -> RangeInclusive<u64> {
+fn seeds() -> Vec<u64> {
     match std::env::var("DTA_TEST_HISTORIES") {
         Ok(chosen) => {
             let (first, last) = chosen.split_once('-').unwrap_or((&chosen, &chosen));
-            first.parse().unwrap()..=last.parse().unwrap()
+            Vec::from_iter(first.parse().unwrap()..=last.parse().unwrap())
         }
-        Err(_) if is_long_run() => LONG_SEEDS,
-        Err(_) => GATE_SEEDS,
+        Err(_) if is_long_run() => Vec::from_iter(SEEDS),
+        Err(_) => sample(shuffled(SEEDS)),
     }
+}
+
+/// The first few seeds, and each later one that brings a new kind of step. So the assertions of every step run.
+fn sample(seeds: Vec<u64>) -> Vec<u64> {
+    let mut chosen = Vec::new();
+    let mut covered = BTreeSet::new();
+    for seed in seeds {
+        let kinds = kinds_of_step(seed);
+        if chosen.len() < MIN_SAMPLED_HISTORIES || !kinds.is_subset(&covered) {
+            chosen.push(seed);
+            covered.extend(kinds);
+        }
+    }
+    chosen
+}
+
+/// The names of the steps, operations and kinds of luck in a history.
+fn kinds_of_step(seed: u64) -> BTreeSet<String> {
+    let steps = format!("{:?}", steps::generate(seed));
+    let names = steps.split(|c: char| !c.is_alphabetic());
+    names.map(str::to_owned).collect()
 }
