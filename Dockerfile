@@ -15,6 +15,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --bin dta \
  && cargo build --release --locked --package authority \
+ && packaging/scripts/no-test-build.sh target/release/dta \
  && install -D -m 0755 -t /out target/release/dta target/release/dta-authority
 
 FROM debian:12-slim

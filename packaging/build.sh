@@ -24,7 +24,6 @@ remap() {
   CFLAGS+=" '-ffile-prefix-map=${1//\'/"$quote"}=$2'"
 }
 
-[ -z "$program" ] || packaging/scripts/no-test-build.sh "$program"
 packaging/scripts/ci-tools.sh mdbook mdbook-mermaid
 if [ -n "$program" ]; then
   suffix='~trial' compression=(-Zgzip -z1) holder_page=''
@@ -50,6 +49,7 @@ case $machine in
   AArch64) architecture=arm64 triple=aarch64-unknown-linux-gnu ;;
   *) echo "error: $program and its dta-authority are for $machine; the package needs both for x86-64, or both for arm64" >&2; exit 1 ;;
 esac
+packaging/scripts/no-test-build.sh "$program"
 
 out=${out:-target/deb}
 root=$out/root

@@ -29,7 +29,7 @@ bare=(debian-12 debian-12-all debian-13)
 parts=("${repeated[@]}" "${outside[@]}" "${built[@]}" "${bare[@]}")
 
 tools() { $scripts/prerequisites.sh long-tests; }
-programs() { tools; make --no-print-directory test-tools program holder-page; }
+programs() { tools; make --no-print-directory test-tools holder-page; }
 
 part() {
   case $1 in
@@ -64,8 +64,8 @@ part() {
 
     *)
       $scripts/prerequisites.sh repetitions
-      make --no-print-directory test-tools program holder-page
-      DTA_TEST_LONG=1 $scripts/test.sh filter "${tests[$1]}" 'all()'
+      make --no-print-directory test-tools holder-page
+      DTA_TEST_LONG=1 $scripts/test.sh filter "${tests[$1]}"
       [ "$1" != maintenance ] || $scripts/test.sh --run-ignored only -E "${tests[$1]}" ;;
   esac
 }

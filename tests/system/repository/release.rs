@@ -14,7 +14,6 @@ fn programs_for_two_processors_make_no_package() {
     }
     let build = "
         take packaging/build.sh
-        take packaging/scripts/no-test-build.sh
         stand_in packaging/scripts/source.sh 'echo 1'
         stand_in packaging/scripts/ci-tools.sh true
         packaging/build.sh dta";
