@@ -1,4 +1,4 @@
-//! What `make check` selects for a change, in a repository with a copy of these sources.
+//! What `make check` and the second pass on PostgreSQL select for a change, in a repository with a copy of these sources.
 
 use std::process::Command;
 
@@ -14,8 +14,12 @@ impl Repository {
         let repository = Self(tempfile::tempdir().unwrap());
         let copied = Command::new("cp")
             .args(["-R", "--parents", "packaging/scripts/check.py"])
-            .arg("packaging/scripts/source.sh")
-            .args(["tests/system", "ceremony/tests", "login/core/src/lib.rs"])
+            .args([
+                "packaging/scripts/source.sh",
+                "packaging/scripts/second-pass.sh",
+            ])
+            .args(["tests/system", "Cargo.toml", "ceremony/Cargo.toml"])
+            .args(["login/core", "login/sql", "login/server/src/verifier"])
             .arg(repository.0.path())
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .output();
@@ -65,42 +69,46 @@ impl SelectedChecks {
 }
 
 #[test]
-fn a_change_selects_the_tests_of_its_subject_and_names_the_others() {
+fn a_change_to_a_crate_selects_its_dependants_and_the_smoke_tests() {
     let repository = Repository::new();
-    let login = repository.after("change login/core/src/lib.rs");
-    login.has(
-        &["clippy", "logins"],
-        &["reshare", "links", "compat", "PostgreSQL"],
-    );
-    assert!(login.0.contains("rdeps(login)"), "{}", login.0);
-    let store = repository.after("change login/core/src/store/users_and_devices.rs");
-    store.has(&["logins", "compat"], &["reshare"]);
-    assert!(store.0.contains(" 'all()'\n"), "{}", store.0);
-    repository.after("change ceremony/src/recover/mod.rs").has(
-        &["recover", "recover_kills", "rehearsals", "terminal"],
-        &["logins", "reshare_faults"],
-    );
+    for (path, crates) in [
+        ("login/core/src/lib.rs", "(rdeps(login))"),
+        ("ceremony/src/new/mod.rs", "(rdeps(ceremony))"),
+        ("systemd/new.service", "(rdeps(dta))"),
+        ("Cargo.lock", "(all())"),
+    ] {
+        let plan = repository.after(&format!("change {path}"));
+        plan.has(&["smoke", "guides"], &["links", "reshares", "logins"]);
+        assert!(plan.0.contains(crates), "{}", plan.0);
+    }
+
     repository
-        .after("change ceremony/src/unlock/mod.rs")
-        .has(&["unlock", "guided_setup"], &["logins"]);
+        .after("change clients/python/new.py")
+        .has(&["packages", "lint-clients"], &["clippy", "logins"]);
+}
+
+#[test]
+fn a_change_to_a_system_test_selects_its_module_and_the_users_of_its_helpers() {
+    let repository = Repository::new();
     // The second module uses a helper of the first, and the third one of the second.
     repository
         .after("change tests/system/api/bad_requests.rs")
-        .has(
-            &["bad_requests", "tickets", "browser_example"],
-            &["reshare"],
-        );
+        .has(&["bad_requests", "tickets", "browser_example"], &["compat"]);
+    repository
+        .after("change tests/system/hardware_keys/age-plugin-stick")
+        .has(&["hardware_keys"], &["compat"]);
+    repository
+        .after("change tests/system/common/mod.rs")
+        .has(&["logins", "reshares", "compat"], &["links"]);
 }
 
 #[test]
 fn a_change_to_a_golden_file_selects_the_tests_that_read_it() {
     let repository = Repository::new();
+    let reader = r#"printf '#[test]\nfn reads_it() {\n    assert_golden("new.txt");\n}\n' >reader.rs; git add .; commit"#;
     repository
-        .after("change tests/golden/renew.txt; change tests/golden/init-at-the-terminal.txt")
-        .has(&["admin_terminal", "terminal"], &["hsm_screens", "logins"]);
-    let script = repository.after("change tests/golden/script/hsm-remove.txt");
-    script.has(&["hsm_screens"], &["terminal"]);
-    assert!(script.0.contains("ceremonies::scripts|"), "{}", script.0);
+        .after(&format!("{reader}; change tests/golden/new.txt"))
+        .has(&["reads_it"], &["terminal", "logins"]);
 }
 
 #[test]
@@ -110,47 +118,17 @@ fn a_change_to_the_manual_selects_the_tests_that_read_the_page() {
 #[test]\nfn mentions_it() {\n    // docs/new.md\n}\n' >reader.rs; git add .; commit"#;
     let plan = repository.after(&format!("{reader}; change docs/new.md"));
     plan.has(
-        &["links", "guides", "formats", "reads_it"],
+        &["links", "guides", "repository", "reads_it"],
         &["clippy", "logins", "terminal"],
     );
     assert!(!plan.0.contains("mentions_it"), "{}", plan.0);
 }
 
 #[test]
-fn a_path_that_the_check_does_not_know_selects_everything() {
-    let repository = Repository::new();
-    for change in [
-        "change elsewhere/new.rs",
-        "change ceremony/src/another/mod.rs",
-        "change tests/system/common/mod.rs",
-        "change tests/golden/unread.txt",
-        "change login/core/Cargo.toml",
-        "git mv tests/system/common/pki.rs login/core/src",
-    ] {
-        let SelectedChecks(printed) = repository.after(&format!("change README.md; {change}"));
-        assert!(printed.contains(EVERYTHING), "{change}: {printed}");
-    }
-}
-
-#[test]
-fn a_test_module_that_the_check_does_not_list_always_runs_and_one_that_is_gone_is_an_error() {
-    let repository = Repository::new();
-    let add = "change tests/system/novel.rs; echo 'mod novel;' >>tests/system/main.rs";
-    let plan = repository.after(&format!("{add}; git add .; commit; change README.md"));
-    plan.has(&["novel"], &["logins"]);
-    assert!(plan.0.contains("does not list them"), "{}", plan.0);
-
-    let refusal = repository
-        .shell("rm tests/system/ceremonies/drill.rs; check")
-        .failed(1);
-    assert!(refusal.contains("do not exist: drill"), "{refusal}");
-}
-
-#[test]
 fn the_change_is_all_since_the_given_commit_or_since_the_branch_began() {
     let repository = Repository::new();
     let on_a_branch = "git switch --quiet --create work; change login/core/src/lib.rs; commit";
-    repository.after(on_a_branch).has(&["logins"], &["reshare"]);
+    repository.after(on_a_branch).has(&["login"], &["reshares"]);
     let printed = repository.shell("check HEAD").ok();
     assert!(
         printed.contains("Nothing has changed since HEAD"),
@@ -168,4 +146,46 @@ fn without_a_history_everything_runs_and_no_commit_can_be_named() {
     assert!(printed.contains(EVERYTHING), "{printed}");
     let refusal = repository.shell("check HEAD").failed(1);
     assert!(refusal.contains("needs git's history"), "{refusal}");
+}
+
+#[test]
+fn the_second_pass_is_a_sample_unless_the_storage_has_changed_since_the_release() {
+    let repository = Repository::new();
+    let release = r##"mkdir tests/compat; echo "# dta ($(git rev-parse --short HEAD))" >tests/compat/surface.txt"##;
+    repository.shell(release).ok();
+    let select = |sample: &str, change: &str| {
+        let tests = "seq --format 'login tests::test_%g' 200";
+        let script = format!("{change}; {tests} | DTA_TEST_SAMPLE={sample} second-pass.sh");
+        repository.shell(&script).ok()
+    };
+
+    let sample = select("a", "change login/core/src/lib.rs");
+    assert!(
+        (20..60).contains(&sample.matches("tests::test_").count()),
+        "{sample}"
+    );
+    assert!(sample.contains("database_tampering"), "{sample}");
+    assert_eq!(select("a", "true"), sample);
+    assert_ne!(select("b", "true"), sample);
+
+    let with_a_new_test = select("a", "change login/core/src/tests/novel.rs");
+    assert!(with_a_new_test.contains("|novel|"), "{with_a_new_test}");
+    repository.shell("rm login/core/src/tests/novel.rs").ok();
+
+    // A later commit does not hide the change, and neither does a clone without the release.
+    assert_eq!(
+        select(
+            "a",
+            "change login/sql/src/lib.rs; commit; change login/core/src/lib.rs; commit"
+        ),
+        "all()\n"
+    );
+    assert_eq!(select("a", "git reset --quiet --hard HEAD~2"), sample);
+    assert_eq!(
+        select(
+            "a",
+            "rm -rf .git; git init --quiet; git add .; change README.md; git add .; commit"
+        ),
+        "all()\n"
+    );
 }
