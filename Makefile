@@ -5,10 +5,11 @@ SHELL := /bin/bash
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
 # Where packaging/scripts/ci-tools.sh puts its tools.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
-.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-slow test-all test-rest test-login test-login-core test-long coverage models fuzz check-fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
+.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools compile-tests test-programs test-docs check test test-slow test-all test-rest test-login test-login-core test-long coverage models fuzz check-fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --features=system-tests --locked
+LINTED := $(CHECKED) --features=mpin/bench --config 'build.warnings="deny"'
 
 help: ## what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -53,7 +54,7 @@ clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and Ja
 	@packaging/scripts/clients.sh build
 
 demo: test-build ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end; VERBOSE=1: every command)
-	@target/checked/release/dta demo --dir target/demo $(if $(ONCE),--once) $(if $(VERBOSE),--verbose)
+	@DTA_TEST_CHEAP_KEYS=1 target/checked/release/dta demo --dir target/demo $(if $(ONCE),--once) $(if $(VERBOSE),--verbose)
 
 demo-clean: ## stop the demo and remove its files
 	@packaging/scripts/demo.sh clean
@@ -79,26 +80,33 @@ test-tools:
 	@packaging/scripts/clients.sh install
 	@packaging/scripts/ci-tools.sh cargo-nextest
 
-test-programs:
+compile-tests:
 	cargo test $(CHECKED) --no-run
+
+test-programs: ## compile the tests, and share their dependencies with the other checkouts of this machine
+	-@packaging/scripts/cache.sh take
+	@$(MAKE) --no-print-directory compile-tests
+	-@packaging/scripts/cache.sh keep
 
 test-docs:
 	cargo test $(CHECKED) --doc --quiet
 
-check: ## formatting, clippy and the tests that your change can reach (SINCE=COMMIT: the change since that commit)
+check: ## formatting, clippy and the tests closest to your change (SINCE=COMMIT: the change since that commit)
+	-@packaging/scripts/cache.sh take
 	@packaging/scripts/check.py $(SINCE)
+	-@packaging/scripts/cache.sh keep
 
 test: basic-test-tools ## each crate's quick tests, and one system test for each main task
 	@packaging/scripts/test.sh basic
 
-test-slow: basic-test-tools program ## the other tests that need no browser, Node.js, database server or outside program
+test-slow: basic-test-tools ## the other tests that need no browser, Node.js, database server or outside program
 	@packaging/scripts/prerequisites.sh slow-tests
 	@packaging/scripts/test.sh slow
 
-test-all: test-tools program holder-page ## every test, and the login service's once more on PostgreSQL
+test-all: test-tools holder-page ## every test, and a sample of the login service's once more on PostgreSQL
 	@packaging/scripts/test.sh
 
-# What `make test-all` adds to `make test` and `make test-slow`.
+# What `make test-all` adds to `make test`.
 test-rest: test-tools holder-page
 	@packaging/scripts/test.sh rest
 
@@ -121,10 +129,11 @@ models: ## prove the models of the protocols, and run their controls (needs prov
 fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer)
 	@packaging/scripts/fuzz.sh $(or $(SECONDS),10)
 
-# With the workspace's profile, most dependencies are compiled already.
+# It also checks the crates as a release has them: without debug assertions, and without the tests' features. With the
+# workspace's profile, most dependencies are compiled already.
 check-fuzz: ## type-check the fuzz targets, which are a workspace of their own
 	cargo check --no-default-features --release --locked --manifest-path tests/fuzz/Cargo.toml \
-	  --config .cargo/checked.toml --config profile.release.debug=false --config 'profile.release.strip="debuginfo"'
+	  --config .cargo/quick.toml --config profile.release.debug=false --config 'profile.release.strip="debuginfo"'
 
 bench: ## what issuing, sign-ins and each command, page and package call cost (AGAINST=CHECKOUT: also that release's)
 	@packaging/scripts/prerequisites.sh bench
@@ -145,13 +154,15 @@ lint-clients:
 	@packaging/scripts/clients.sh lint
 
 clippy:
-	cargo clippy $(CHECKED) --features=mpin/bench --all-targets -- -D warnings
+	cargo clippy $(LINTED) --all-targets
 	@# With the fewer features that a release gives it.
-	cargo clippy $(filter-out --workspace --features=%,$(CHECKED)) --package authority -- -D warnings
+	cargo clippy $(filter-out --workspace --features=%,$(LINTED)) --package authority
 	@packaging/scripts/wasm.sh clippy
 
+# With clippy's driver and flags, Cargo reuses what `make clippy` has checked, instead of checking every crate again.
 docs: ## the API documentation, warnings denied
-	RUSTDOCFLAGS="-D warnings" cargo doc $(CHECKED) --no-deps --document-private-items
+	RUSTC_WORKSPACE_WRAPPER="$$(rustc --print sysroot)/bin/clippy-driver" CLIPPY_ARGS= RUSTDOCFLAGS="-D warnings" \
+	  cargo doc $(LINTED) --no-deps --document-private-items
 
 links: book ## every link and anchor of the manual, and that docs/SUMMARY.md lists every page
 	@packaging/scripts/ci-tools.sh lychee

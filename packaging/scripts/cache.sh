@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Keeps the compiled dependencies from one run of the gate for the next checkout on this machine.
+# Keeps the compiled dependencies for the next checkout on this machine.
 #   cache.sh take    copies them into target, unless this checkout has compiled something already
-#   cache.sh keep    replaces them with those of this checkout
+#   cache.sh keep    replaces them with those of this checkout, if it has one that they lack
 # Our own crates are never kept, so each checkout compiles all of its own code.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -24,15 +24,22 @@ case ${1:-} in
   keep)
     rm -rf "$cache/draft"
     ours=$(cargo tree --locked --quiet --color never --workspace --depth 0 --prefix none | cut -d ' ' -f 1 | grep .)
+    # Cargo gives each package a directory, and each way of compiling it one below that.
+    cd target
+    shopt -s nullglob
+    units=() is_current=true
     for folder in "${folders[@]}"; do
-      # A gate without the modules' compilers has not built them.
-      [ -d "target/$folder/build" ] || continue
-      mkdir -p "$cache/draft/$folder/build"
-      # Cargo gives each package a directory of its own.
-      for package in "target/$folder"/build/*; do
-        grep -qxF "${package##*/}" <<<"$ours" || cp -a "$package" "$cache/draft/$folder/build"
+      for unit in "$folder"/build/*/*; do
+        package=${unit%/*}
+        [[ $'\n'$ours$'\n' != *$'\n'"${package##*/}"$'\n'* ]] || continue
+        units+=("$unit")
+        [ -e "$cache/$unit" ] || is_current=false
       done
     done
+    ! $is_current || exit 0
+
+    mkdir "$cache/draft"
+    cp -a --parents "${units[@]}" "$cache/draft"
 
     mkdir "$cache/draft/replaced"
     for top in "${folders[@]%%/*}"; do

@@ -23,7 +23,7 @@ const SET_UP: &str = r#"
 
 const DESCRIBE: &str = r#"
     for question in commit time changes files 'files docs'; do packaging/scripts/source.sh $question; done
-    "$top/build" | grep rustc-env"#;
+    env -u DTA_COMMIT "$top/build" | grep rustc-env"#;
 
 #[test]
 fn an_archive_has_the_commit_and_the_files_of_its_checkout_and_says_what_needs_the_history() {
