@@ -223,7 +223,7 @@ fn a_request_signed_for_one_d_ta_is_worthless_at_another() {
 
 #[test]
 fn the_first_request_of_a_new_customer_is_answered() {
-    let dta = Dta::unlocked("first");
+    let dta = Dta::unlocked("solo");
     for name in ["one", "two", "three", "four", "five"] {
         let customer = TestCustomer::register(&[], name);
         let public = customer.arg("customer.pub");

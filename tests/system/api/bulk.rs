@@ -19,7 +19,7 @@ fn people(number: usize) -> Vec<String> {
 
 #[test]
 fn a_stream_comes_through_the_proxy_line_by_line_and_can_be_gone_on_with() {
-    let dta = Dta::unlocked("stream");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let body = json!({ "identities": people(300), "from": day(0), "days": 2, "proof": true });
     let ask = |body: &Value| {
@@ -125,7 +125,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
 
 #[test]
 fn a_short_list_is_fetched_in_the_parts_that_the_policy_allows() {
-    let dta = Dta::unlocked("parts");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     allow(&dta, &customer, "max_batch = 3\n");
     write_private(&customer.path("ids.txt"), &people(8).join("\n"));

@@ -16,7 +16,7 @@ fn ask(dta: &Dta, method: &str, path: &str, fields: &str) -> HttpResponse {
 
 #[test]
 fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed() {
-    let mut dta = Dta::initialise("pages", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     for kind in ProblemType::ALL {
         let page = ask(&dta, "GET", &kind.uri(), "");

@@ -42,7 +42,7 @@ fn issued(dta: &Dta) -> usize {
 
 #[test]
 fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none() {
-    let mut dta = Dta::unlocked("evil-share");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let stranger = TestCustomer::register(&[], "stranger");
     let evil = EvilProxy::replacing(&mut dta);
@@ -88,7 +88,7 @@ fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none
 
 #[test]
 fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
-    let mut dta = Dta::unlocked("evil-read");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let evil = EvilProxy::replacing(&mut dta);
     let identity = new_identity();
@@ -209,7 +209,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
 
 #[test]
 fn a_proxy_in_other_hands_gets_around_the_ranges_but_no_rate_role_or_revocation() {
-    let mut dta = Dta::unlocked("evil-ranges");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let policy = "ip_ranges = ['192.0.2.0/24']\n[rates.client-share]\nper_minute = 1\nburst = 1\n";
     std::fs::write(dta.path("policy.toml"), policy).unwrap();

@@ -104,7 +104,7 @@ fn a_request_of_malformed_fields_reaches_nobody() {
 
 #[test]
 fn names_in_authority_and_host_are_believed_by_nobody() {
-    let dta = Dta::unlocked("names");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let signed = |public_authority: &str, fields: &[(&str, &str)]| {
         let draft = RequestDraft {
@@ -155,7 +155,7 @@ fn flood(
 
 #[test]
 fn a_head_that_never_ends_is_cut_off() {
-    let dta = Dta::unlocked("endless");
+    let dta = Dta::unlocked("solo");
     let field = block(&[("x-more", &"a".repeat(16_000))]);
     for (name, piece) in [("full frames", field), ("empty frames", Vec::new())] {
         let mut connection = http2(&dta);

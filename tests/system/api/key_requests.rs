@@ -98,7 +98,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_request() 
 
 #[test]
 fn a_request_that_the_customer_did_not_sign_is_refused_and_the_reason_said() {
-    let dta = Dta::unlocked("disorder");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let stranger = TestCustomer::register(&[&dta], "beta");
     let new = new_key();
@@ -289,7 +289,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
 
 #[test]
 fn a_d_ta_without_approvers_says_that_only_the_customer_can_sign() {
-    let dta = Dta::unlocked("lonely");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let file = dta.arg("acme.key-order");
     let key = new_key();

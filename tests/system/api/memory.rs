@@ -121,7 +121,7 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
 
 #[test]
 fn streams_of_a_proxy_in_other_hands_do_not_fill_the_authority() {
-    let dta = Dta::unlocked("hands");
+    let dta = Dta::unlocked("solo");
     let authority = dta.authority.as_ref().unwrap().id();
     let before = peak(authority);
     let socket = dta.path("proxy.sock");

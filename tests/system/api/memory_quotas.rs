@@ -97,7 +97,7 @@ fn devices_with_tickets_crowd_out_neither_their_own_customers_servers_nor_other_
 
 #[test]
 fn two_keys_of_one_customer_share_one_memory_quota() {
-    let mut dta = Dta::unlocked("keys");
+    let mut dta = Dta::unlocked("solo");
     dta.restart_proxy_with(MEMORY);
     let customer = TestCustomer::register(&[&dta], "acme");
     let second = TestCustomer::register(&[], "second");
@@ -121,7 +121,7 @@ fn two_keys_of_one_customer_share_one_memory_quota() {
 
 #[test]
 fn one_address_holds_its_memory_quota_for_unauthenticated_callers_and_another_is_answered() {
-    let mut dta = Dta::unlocked("strangers");
+    let mut dta = Dta::unlocked("solo");
     // Strangers get 256 KiB. An unsigned request holds 32 KiB until its reply is sent.
     dta.restart_proxy_with("request_memory_mib = 1\n");
     let crowd = [127, 0, 0, 2];
@@ -149,7 +149,7 @@ fn one_address_holds_its_memory_quota_for_unauthenticated_callers_and_another_is
 
 #[test]
 fn many_addresses_get_only_a_quarter_of_the_memory_and_keep_no_customer_out() {
-    let mut dta = Dta::unlocked("crowd");
+    let mut dta = Dta::unlocked("solo");
     dta.restart_proxy_with("request_memory_mib = 1\n");
     let customer = TestCustomer::register(&[&dta], "acme");
     let stranger = TestCustomer::register(&[], "stranger");

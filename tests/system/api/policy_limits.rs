@@ -133,7 +133,7 @@ fn the_proxy_refuses_a_customer_from_outside_its_ranges() {
 
 #[test]
 fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
-    let dta = Dta::unlocked("empty-policy");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     set(&dta, &customer, "operations = [\"time-permit\"]").ok();
     let kept = policy(&dta);
@@ -167,7 +167,7 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
 
 #[test]
 fn a_policy_is_not_set_unless_the_authority_has_sent_the_current_one() {
-    let dta = Dta::unlocked("withheld");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let shown = dta.operator("customer show acme --json").ok();
     let mut report: Value = serde_json::from_str(&shown).unwrap();

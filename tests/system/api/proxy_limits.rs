@@ -57,7 +57,7 @@ fn closed_after(stream: &mut impl Read) -> (Duration, Vec<u8>) {
 
 #[test]
 fn tls_is_post_quantum_also_for_a_client_that_would_offer_something_older_first() {
-    let dta = Dta::unlocked("hybrid");
+    let dta = Dta::unlocked("solo");
     let agreed = |groups: &[NamedGroup]| {
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         let all = std::mem::take(&mut provider.kx_groups);
@@ -84,7 +84,7 @@ fn tls_is_post_quantum_also_for_a_client_that_would_offer_something_older_first(
 
 #[test]
 fn nothing_older_than_tls_1_3_is_spoken() {
-    let dta = Dta::unlocked("old");
+    let dta = Dta::unlocked("solo");
     let target = format!("localhost:{}", dta.port);
     let shaken = |version: &str| {
         let arguments = ["s_client", "-connect", &target, version];
@@ -227,7 +227,7 @@ fn one_address_gets_its_connection_quota_and_another_is_served() {
 
 #[test]
 fn heads_of_too_many_fields_or_bytes_are_refused() {
-    let dta = Dta::unlocked("heads");
+    let dta = Dta::unlocked("solo");
     let ask = |fields: String| {
         let head = format!("{GET_AUTHORITY}{fields}\r\n");
         let mut connection = connection(&dta);
@@ -261,7 +261,7 @@ fn heads_of_too_many_fields_or_bytes_are_refused() {
 
 #[test]
 fn a_peer_that_opens_streams_to_reset_them_is_cut_off() {
-    let dta = Dta::unlocked("resets");
+    let dta = Dta::unlocked("solo");
     let mut rapid = http2(&dta);
     let mut sent = 0;
     for number in 0..10_000_u32 {

@@ -15,7 +15,7 @@ mod smoke {
 
     #[test]
     fn every_event_is_in_the_log_in_order_and_the_log_verifies() {
-        let mut dta = Dta::unlocked("events");
+        let mut dta = Dta::unlocked("solo");
         let customer = TestCustomer::register(&[&dta], "acme");
         let identity = new_identity();
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
@@ -71,7 +71,7 @@ mod smoke {
 
 #[test]
 fn a_changed_byte_and_a_cut_log_are_noticed() {
-    let mut dta = Dta::unlocked("cut");
+    let mut dta = Dta::unlocked("solo");
     let _customer = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     let journal = dta.path("state/audit/journal");
@@ -96,7 +96,7 @@ fn a_changed_byte_and_a_cut_log_are_noticed() {
 
 #[test]
 fn refusals_before_a_valid_signature_are_counted_not_logged_one_by_one() {
-    let mut dta = Dta::unlocked("counted");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     for _ in 0..3 {
         let mut draft = customer.draft(
@@ -195,7 +195,7 @@ fn the_log_keeps_the_login_uid_of_an_operator_as_a_claim() {
 
 #[test]
 fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
-    let mut dta = Dta::unlocked("latched");
+    let mut dta = Dta::unlocked("solo");
     dta.authority.as_mut().unwrap().terminate();
     let latch = r#"{"operation":"syncing","entry":9,"error":"Input/output error","failed":"2026-11-20T18:48:00.123Z"}"#;
     std::fs::write(dta.path("state/audit/blocked"), latch).unwrap();
@@ -234,7 +234,7 @@ fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
 fn no_share_that_a_client_received_lacks_its_entry_whenever_the_authority_is_killed() {
     let moments = kills::kill_delays(15, 1_000, 0..255);
     let rounds = moments.len();
-    let mut dta = Dta::unlocked("loaded");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let mut received = BTreeSet::new();
     for (round, pause) in moments.enumerate() {

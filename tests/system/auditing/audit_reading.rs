@@ -88,7 +88,7 @@ fn entries_are_shown_by_time_customer_event_outcome_and_holder() {
 
 #[test]
 fn a_log_that_is_followed_shows_what_is_issued_from_then_on() {
-    let dta = Dta::unlocked("followed");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let mut follower = Command::new(dta_binary())
         .args(["audit", "show", "--log", &dta.arg("state/audit"), "--json"])

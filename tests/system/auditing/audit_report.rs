@@ -57,7 +57,7 @@ fn section<'a>(page: &'a str, id: &str) -> &'a str {
 #[test]
 fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     use std::os::unix::fs::PermissionsExt;
-    let mut dta = Dta::unlocked("reported");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     for _ in 0..2 {
         assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
@@ -435,7 +435,7 @@ impl audit::Clock for MonthClock {
 
 #[test]
 fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
-    let mut dta = Dta::unlocked("story");
+    let mut dta = Dta::unlocked("solo");
     assert_eq!(
         TestCustomer::register(&[&dta], "acme")
             .client_share(&dta, &new_identity())

@@ -16,7 +16,7 @@ fn cosign(dta: &Dta, out: &str, source: &str) -> CommandOutput {
 
 #[test]
 fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
-    let mut dta = Dta::unlocked("witnessed");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let witness = dta.arg("witness");
     let new_key = || {

@@ -6,7 +6,7 @@ use crate::common::rollback::checkpoint_size;
 
 #[test]
 fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
-    let mut dta = Dta::unlocked("cut");
+    let mut dta = Dta::unlocked("solo");
     dta.snapshot();
     // Two holders see the log after the snapshot.
     dta.unlock(&[1, 2]);

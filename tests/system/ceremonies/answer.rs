@@ -138,7 +138,7 @@ fn the_name_of_a_d_ta_in_these_sentences_begins_no_block() {
 
 #[test]
 fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
-    let mut dta = Dta::initialise("planned", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     let second = started_hsm();
     dta.start();
     dta.unlock(&[1]);
@@ -451,7 +451,7 @@ fn one_visit_signs_for_a_split_at_two_dealers() {
 
 #[test]
 fn several_answers_are_submitted_at_once_and_a_bad_one_stops_no_other() {
-    let mut dta = Dta::initialise("many", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     let submit = |files: &str| {
         dta.sh(&format!(

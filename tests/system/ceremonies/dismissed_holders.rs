@@ -192,7 +192,7 @@ fn after_a_reshare_at_one_terminal_key_passphrase_and_share_are_enough() {
 
 #[test]
 fn a_waived_holder_who_never_saw_the_reshare_refuses_the_dismissed_holders() {
-    let dta = Dta::unlocked("absent");
+    let dta = Dta::unlocked("solo");
     let mut plan = ReshareDriver::new(&dta, 1, 2);
     plan.waived = vec![2];
     plan.run().ok();
@@ -208,7 +208,7 @@ fn a_waived_holder_who_never_saw_the_reshare_refuses_the_dismissed_holders() {
 
 #[test]
 fn a_share_on_paper_refuses_the_dismissed_holders() {
-    let dta = Dta::unlocked("sheet");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 2);
     plan.write_plan();
     let scan = dta.path("scan.txt");

@@ -153,7 +153,7 @@ fn with_non_interactive_the_admin_set_is_asked_for_nothing_and_stays_as_it_was()
 
 #[test]
 fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
-    let mut dta = Dta::initialise("mute", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     write_private(&dta.path("pin"), PIN);
     let share = dta.share(1).display().to_string();

@@ -113,7 +113,7 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
 
 #[test]
 fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
-    let mut dta = Dta::initialise("pipe", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     let request = dta.request("request.txt");
     std::fs::write(dta.path("taken"), "mine").unwrap();
@@ -146,7 +146,7 @@ fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
 
 #[test]
 fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
-    let mut dta = Dta::initialise("mangled", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     let text = std::fs::read_to_string(&request).unwrap();
@@ -266,7 +266,7 @@ fn a_session_with_anything_changed_is_refused_and_the_reason_said() {
 
 #[test]
 fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
-    let mut dta = Dta::initialise("rolled", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     let request = dta.request("request.txt");
     // This holder has answered a later epoch of this authority.
@@ -298,7 +298,7 @@ fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
 
 #[test]
 fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
-    let mut dta = Dta::initialise("hold", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     dta.operator("session show").failed(4);
     dta.operator("session close").failed(4);
@@ -435,7 +435,7 @@ fn every_holder_sees_the_others_come_and_the_end() {
 
 #[test]
 fn whoever_waits_is_told_when_the_session_ends_without_unlocking() {
-    let mut dta = Dta::initialise("over", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     let watching = Command::new(dta_binary())
@@ -469,7 +469,7 @@ pub fn start_with_a_clock(dta: &mut Dta, monotonic: MonotonicMode) -> FakeClock 
 
 #[test]
 fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
-    let mut dta = Dta::initialise("expiry", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     let clock = start_with_a_clock(&mut dta, MonotonicMode::Follows);
     let request = dta.request("request.txt");
     dta.enter_share(1, &dta.share(1)).ok();
@@ -503,7 +503,7 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
 
 #[test]
 fn a_clock_set_back_prolongs_no_session() {
-    let mut dta = Dta::initialise("back", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     let clock = start_with_a_clock(&mut dta, MonotonicMode::Stays);
     let opened = dta.operator("session open --minutes 1").ok();
     assert!(opened.contains("until"), "{opened}");

@@ -151,7 +151,7 @@ fn a_pin_for_a_copy_that_the_plan_does_not_have_is_refused() {
 
 #[test]
 fn a_share_can_be_seen_from_outside_without_its_key() {
-    let dta = Dta::initialise("outside", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     let printed = dta
         .dta(&format!("holder inspect {:?}", text(&dta.share(1))))
         .ok();

@@ -4,7 +4,7 @@ use crate::common::Dta;
 
 #[test]
 fn fewer_than_m_shares_leave_it_sealed_and_say_how_many_are_missing() {
-    let mut dta = Dta::initialise("few", 3, 5);
+    let mut dta = Dta::initialise("solo", 3, 5);
     dta.start();
     let printed = dta.enter_share(1, &dta.share(1)).ok();
     assert!(printed.contains("1 of 3"), "{printed}");
@@ -19,7 +19,7 @@ fn fewer_than_m_shares_leave_it_sealed_and_say_how_many_are_missing() {
 
 #[test]
 fn a_duplicate_share_is_named_and_counts_once() {
-    let mut dta = Dta::initialise("dup", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     let printed = dta.enter_share(1, &dta.share(1)).failed(4);
@@ -54,7 +54,7 @@ fn a_share_of_another_d_ta_is_refused_and_named() {
 
 #[test]
 fn a_colleagues_share_is_refused_and_the_others_are_kept() {
-    let mut dta = Dta::initialise("mix", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     // The share of holder 3 is sealed to holder 3; holder 2 cannot open it.
@@ -91,7 +91,7 @@ fn a_damaged_share_file_is_named_and_the_others_are_kept() {
 
 #[test]
 fn a_wrong_passphrase_is_said_and_the_share_is_unharmed() {
-    let mut dta = Dta::initialise("pass", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     std::fs::write(dta.path("wrong"), "not the passphrase at all").unwrap();
     let share = dta.share(1);
@@ -124,7 +124,7 @@ mod smoke {
 
     #[test]
     fn lock_wipes_and_unlocking_again_works() {
-        let dta = Dta::unlocked("again");
+        let dta = Dta::unlocked("solo");
         dta.operator("lock").ok();
         assert_eq!(dta.status()["state"], "sealed");
         assert_eq!(dta.operator("status").code, 3);

@@ -22,7 +22,7 @@ fn is_long() -> bool {
 
 #[test]
 fn killed_at_any_moment_of_an_unlock_it_is_sealed_and_its_holders_open_it() {
-    let mut dta = Dta::initialise("struck", 2, 2);
+    let mut dta = Dta::initialise("solo", 2, 2);
     dta.hsm.start_with(dta_binary()).unwrap();
     dta.start_authority();
     let whole = Instant::now();
@@ -88,7 +88,7 @@ fn start_on(disk: &FullDisk, dta: &Dta) -> Option<ServerProcess> {
 
 #[test]
 fn a_disk_that_is_full_at_any_write_of_an_unlock_opens_nothing_and_loses_nothing() {
-    let mut dta = Dta::initialise("brimful", 2, 2);
+    let mut dta = Dta::initialise("solo", 2, 2);
     dta.hsm.start_with(dta_binary()).unwrap();
     let unlock = |dta: &Dta| [1, 2].map(|number| dta.enter_share(number, &dta.share(number)));
     let disk = FullDisk::new();
@@ -133,7 +133,7 @@ fn a_disk_that_is_full_at_any_write_of_an_unlock_opens_nothing_and_loses_nothing
 
 #[test]
 fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
-    let mut dta = Dta::initialise("sluggish", 2, 2);
+    let mut dta = Dta::initialise("solo", 2, 2);
     dta.hsm.start_with(dta_binary()).unwrap();
     let disk = |says: &str| std::fs::write(dta.path("disk"), says).unwrap();
     disk("-");
@@ -179,7 +179,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
 
 #[test]
 fn the_hsm_lost_after_any_share_leaves_it_sealed_and_the_shares_are_kept() {
-    let mut dta = Dta::initialise("unplugged", 3, 3);
+    let mut dta = Dta::initialise("solo", 3, 3);
     dta.start();
     for lost_after in 0..3_u8 {
         for number in 1..=lost_after {

@@ -21,7 +21,7 @@ fn commands_around(page: &str, heading: &str) -> (String, String) {
 
 #[test]
 fn every_command_of_the_operations_guide_works() {
-    let mut dta = Dta::initialise("ops", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     let customer = TestCustomer::register(&[], "acme");
     let other = TestCustomer::register(&[], "next");

@@ -6,7 +6,7 @@ use crate::reshares::reshare_driver::ReshareDriver;
 
 #[test]
 fn servers_in_own_pid_namespaces_store_a_checkpoint_on_the_hsm_and_commit_a_reshare() {
-    let mut dta = Dta::initialise("apart", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.has_own_pid_namespaces = true;
     dta.start();
     dta.unlock(&[1, 2]);

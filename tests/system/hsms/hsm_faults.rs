@@ -11,7 +11,7 @@ use crate::common::{Dta, process, write_private};
 
 #[test]
 fn a_wrong_hsm_pin_is_said_with_what_to_do() {
-    let mut dta = Dta::initialise("pin", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     write_private(&dta.hsm.pin_file(), "000000");
     dta.start();
     let printed = dta.enter_share(1, &dta.share(1));
@@ -23,7 +23,7 @@ fn a_wrong_hsm_pin_is_said_with_what_to_do() {
 
 #[test]
 fn an_authority_whose_hsm_is_down_starts_sealed_and_says_so() {
-    let mut dta = Dta::initialise("away", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start_authority();
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(dta.status()["hsm"], "unavailable");
@@ -38,7 +38,7 @@ fn an_authority_whose_hsm_is_down_starts_sealed_and_says_so() {
 
 #[test]
 fn an_hsm_that_dies_during_unlock_leaves_it_sealed_and_the_shares_are_kept() {
-    let mut dta = Dta::initialise("dies", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     dta.hsm.kill();
@@ -56,7 +56,7 @@ fn an_hsm_that_dies_during_unlock_leaves_it_sealed_and_the_shares_are_kept() {
 
 #[test]
 fn killing_the_hsm_process_leaves_an_unlocked_authority_issuing() {
-    let mut dta = Dta::unlocked("survivor");
+    let mut dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     dta.hsm.kill();
     let answer = customer.client_share(&dta, &new_identity());
@@ -85,7 +85,7 @@ impl Drop for FrozenHsm {
 
 #[test]
 fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_done() {
-    let dta = Dta::unlocked("stuck");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let ask = |path: &str, body: &Value| customer.send(&dta, &customer.draft(&dta, path, body));
     let revoke = |identity: &str| ask("/v1/revocations", &json!({ "identity": identity }));

@@ -275,7 +275,7 @@ pub(crate) fn urges_a_reshare(output: &CommandOutput) -> bool {
 
 #[test]
 fn a_removal_urges_a_reshare_whether_or_not_a_key_survives() {
-    let dta = Dta::unlocked("stub");
+    let dta = Dta::unlocked("solo");
     let second = started_hsm();
     let serial = second.client().token_info().unwrap().serial;
 
@@ -345,7 +345,7 @@ fn tap(at: &Path, hsm: PathBuf, cuts_at: Option<&'static str>) -> Arc<Mutex<Vec<
 
 #[test]
 fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
-    let dta = Dta::unlocked("tapped");
+    let dta = Dta::unlocked("solo");
     let second = started_hsm();
     let socket = dta.path("tap.sock");
     let asked = tap(&socket, second.socket(), None);
@@ -389,7 +389,7 @@ fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
 
 #[test]
 fn an_anchor_that_says_that_this_disk_is_old_is_not_written_over() {
-    let dta = Dta::unlocked("ahead");
+    let dta = Dta::unlocked("solo");
     let second = started_hsm();
     let client = HsmClient::connect(&second.socket()).unwrap();
     // Simulates a token that has seen manifests of this D-TA that this disk lacks.
@@ -584,7 +584,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
 
 #[test]
 fn keys_of_an_hsm_that_was_removed_while_it_was_down_are_pending_until_they_are_destroyed() {
-    let mut dta = Dta::unlocked("debtor");
+    let mut dta = Dta::unlocked("solo");
     let mut second = started_hsm();
     let socket = second.socket();
     let serial = second.client().token_info().unwrap().serial;
@@ -665,7 +665,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_down_are_pending_until_they_are_
 
 #[test]
 fn a_manifest_that_was_committed_is_remembered_by_the_keys_that_were_here() {
-    let mut dta = Dta::unlocked("memory");
+    let mut dta = Dta::unlocked("solo");
     let second = started_hsm();
     dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     let newest = dta.operator("ceremony reshare --hash").ok();

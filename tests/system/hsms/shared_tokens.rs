@@ -48,7 +48,7 @@ fn two_d_tas_may_have_one_token_as_their_second_hsm_and_each_lives_on_with_it() 
 
 #[test]
 fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
-    let mut dta = Dta::unlocked("planted");
+    let mut dta = Dta::unlocked("solo");
     let client = dta.hsm.client();
     let node = dta.hsms()[0]["node"].as_str().unwrap().to_owned();
     let id = dta.authority_id().to_owned();
@@ -75,7 +75,7 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
 
 #[test]
 fn an_hsm_that_still_has_a_key_to_destroy_does_not_come_back_and_stays_known_by_its_node_key() {
-    let dta = Dta::unlocked("revenant");
+    let dta = Dta::unlocked("solo");
     let mut second = started_hsm();
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("gate.sock");

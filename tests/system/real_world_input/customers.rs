@@ -14,7 +14,7 @@ const NIGHTLY: &str = "dta request time-permit --from-file ids --out permits --r
 
 #[test]
 fn configuration_key_and_list_give_the_same_however_they_were_saved() {
-    let dta = Dta::unlocked("saved");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let share = format!("dta request client-share --identity {}", new_identity());
     same_result(&customer.path("customer.toml"), saved_anew, || {
@@ -50,7 +50,7 @@ fn configuration_key_and_list_give_the_same_however_they_were_saved() {
 
 #[test]
 fn a_key_of_any_form_is_taken_or_the_suggested_command_fixes_it() {
-    let dta = Dta::unlocked("forms");
+    let dta = Dta::unlocked("solo");
     let public = "openssl pkey -in key -passin pass:secret -pubout -out key.pub";
     let forms = [
         (
@@ -182,7 +182,7 @@ fn the_check_up_reports_each_d_ta_its_clock_and_a_wrong_name() {
 
 #[test]
 fn requests_go_through_https_proxy_and_a_connection_that_went_silent_is_given_up() {
-    let dta = Dta::unlocked("tunnel");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();

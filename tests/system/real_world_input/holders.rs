@@ -8,7 +8,7 @@ const INSPECT: &str = "dta holder inspect $SHARE1 $KEY1 --json";
 
 #[test]
 fn shares_keys_and_public_files_open_however_they_were_saved() {
-    let dta = Dta::initialise("saved", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     for file in [dta.share(1), dta.holder_key(1)] {
         same_result(&file, mailed, || dta.sh(INSPECT));
     }
@@ -37,7 +37,7 @@ fn shares_keys_and_public_files_open_however_they_were_saved() {
 
 #[test]
 fn the_papers_of_a_ceremony_verify_however_they_were_saved() {
-    let dta = Dta::initialise("papers", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     let verify = || {
         dta.sh("cd out; dta ceremony verify --plan ../plan.toml --transcript transcript.json --manifest manifest.json --vkey authority.vkey")
     };
@@ -87,7 +87,7 @@ fn approvals_count_out_of_a_directory_and_an_email_and_for_a_plan_that_windows_s
 
 #[test]
 fn an_answer_is_found_above_or_below_the_quoted_request() {
-    let mut dta = Dta::initialise("reply", 2, 2);
+    let mut dta = Dta::initialise("solo", 2, 2);
     dta.start();
     dta.sh("dta session open; dta session request --out request")
         .ok();
@@ -110,7 +110,7 @@ fn an_answer_is_found_above_or_below_the_quoted_request() {
 
 #[test]
 fn a_changed_passphrase_opens_in_either_unicode_form_and_the_old_one_does_not() {
-    let dta = Dta::initialise("umlaut", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     write_private(&dta.path("new"), "short");
     let change = "dta holder passphrase $KEY1 --new-passphrase-file new";
     assert_contains(dta.sh(change).stderr, "at least 12");

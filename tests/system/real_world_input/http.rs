@@ -11,7 +11,7 @@ use crate::common::shell_commands::assert_contains;
 
 #[test]
 fn head_works_wherever_get_does_over_both_protocols() {
-    let dta = Dta::unlocked("head");
+    let dta = Dta::unlocked("solo");
     let customer = TestCustomer::register(&[&dta], "acme");
     for protocol in ["--http1.1", "--http2"] {
         let head = |path: &str, more: &str| {
@@ -56,7 +56,7 @@ fn head_works_wherever_get_does_over_both_protocols() {
 
 #[test]
 fn a_missing_or_double_host_is_refused_and_the_log_has_the_id_of_the_reply() {
-    let dta = Dta::unlocked("host");
+    let dta = Dta::unlocked("solo");
     for (rest, status) in [
         ("1.1\r\n", 400),
         ("1.1\r\nhost: a\r\nhost: b\r\n", 400),
@@ -101,7 +101,7 @@ fn both_log_formats_add_the_request_id_to_the_lines_of_that_request_only() {
 
 #[test]
 fn a_ticket_is_taken_with_alg_ed25519_a_lower_case_scheme_and_a_charset() {
-    let dta = Dta::unlocked("jose");
+    let dta = Dta::unlocked("solo");
     let identity = new_identity();
     let recipient = "09".repeat(32);
     let made = dta.sh(&format!("dta request new-key --out a.key >&2; dta customer add a --key a.pub --role ticket --key-file a.key >customer.toml

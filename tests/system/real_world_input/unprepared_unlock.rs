@@ -44,7 +44,7 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
 
 #[test]
 fn a_holder_whose_share_is_damaged_is_asked_for_another_copy() {
-    let mut dta = Dta::initialise("torn", 1, 2);
+    let mut dta = Dta::initialise("solo", 1, 2);
     dta.start();
     dta.sh("cp $SHARE1 spare.share; truncate -s -20 $SHARE1")
         .ok();
@@ -64,7 +64,7 @@ fn a_holder_whose_share_is_damaged_is_asked_for_another_copy() {
 
 #[test]
 fn an_extended_session_keeps_its_shares_and_takes_answers_to_the_earlier_request() {
-    let mut dta = Dta::initialise("late", 3, 3);
+    let mut dta = Dta::initialise("solo", 3, 3);
     dta.start();
     dta.sh("dta unlock --share $SHARE1 $KEY1; dta session request | dta answer - --purpose unlock --share $SHARE2 $KEY2 >answer").ok();
     let session = |member: &str| dta.status()["session"][member].as_u64().unwrap();
@@ -100,7 +100,7 @@ fn an_extended_session_keeps_its_shares_and_takes_answers_to_the_earlier_request
 
 #[test]
 fn a_key_on_a_write_protected_medium_answers_and_remembers_elsewhere() {
-    let mut dta = Dta::initialise("stick", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     // Not even root can create files in /dev/fd.
     let unlock = |more: &str| {

@@ -66,7 +66,7 @@ fn a_hang_up_removes_its_shares_and_a_commit_puts_those_of_a_kill_aside() {
 
 #[test]
 fn a_drill_doubts_a_share_beside_its_transcript() {
-    let dta = Dta::unlocked("doubt");
+    let dta = Dta::unlocked("solo");
     dta.sh(
         "dta backup --out one.backup; mkdir stick; cp $SHARE2 stick; ln -s $SHARE1 link.share
             dta ceremony drill --backup one.backup; dta ceremony drill --request request.txt",
@@ -104,7 +104,7 @@ fn a_drill_doubts_a_share_beside_its_transcript() {
 
 #[test]
 fn an_answer_to_several_requests_doubts_a_share_beside_its_transcript() {
-    let dta = Dta::unlocked("several");
+    let dta = Dta::unlocked("solo");
     dta.sh(
         "dta backup --out one.backup; mkdir answers; echo damaged >other.txt
             dta ceremony drill --backup one.backup; dta ceremony drill --request request.txt",
@@ -120,7 +120,7 @@ fn an_answer_to_several_requests_doubts_a_share_beside_its_transcript() {
 
 #[test]
 fn a_directory_that_cannot_be_listed_is_not_taken_for_an_empty_one() {
-    let dta = Dta::unlocked("unlisted");
+    let dta = Dta::unlocked("solo");
     dta.sh("mkdir stick; cp $SHARE2 stick/own.share; cp -r state/audit log; chmod 100 stick log")
         .ok();
     let obeying_modes = |line: &str| {

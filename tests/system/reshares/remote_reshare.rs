@@ -293,7 +293,7 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
 
 #[test]
 fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
-    let dta = Dta::unlocked("waived");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 2, 3);
     let request = plan.request("request.txt");
     let absent = plan.name(3);
@@ -562,7 +562,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
 
 #[test]
 fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
-    let dta = Dta::unlocked("copies");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 2);
     plan.write_plan();
     plan.edit("n = 2\n", "n = 2\ncopies = 2\n");
@@ -606,7 +606,7 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
 
 #[test]
 fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next() {
-    let dta = Dta::unlocked("lockup");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 1);
     let request = plan.request("request.txt");
     let printed = plan.open().failed(6);
@@ -629,7 +629,7 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
 
 #[test]
 fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them() {
-    let mut dta = Dta::unlocked("escrow");
+    let mut dta = Dta::unlocked("solo");
     let _customer = crate::common::customer::TestCustomer::register(&[&dta], "acme");
     let passphrase =
         ceremony::keys::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();

@@ -133,7 +133,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
 
 #[test]
 fn a_sealed_authority_or_one_without_its_hsm_is_not_reshared_and_the_old_set_still_opens() {
-    let mut dta = Dta::unlocked("refuse");
+    let mut dta = Dta::unlocked("solo");
     {
         let plan = ReshareDriver::new(&dta, 2, 2);
         dta.operator("lock").ok();

@@ -316,7 +316,7 @@ fn roots_private_environment_does_not_reach_the_hsms_user() {
 
 #[test]
 fn only_the_level_off_silences_errors() {
-    let instance = Dta::unlocked("levels");
+    let instance = Dta::unlocked("solo");
     let file = instance.path("second.toml");
     let mut config: toml::Table = fs::read_to_string(instance.path("proxy.toml"))
         .unwrap()

@@ -39,7 +39,7 @@ fn lose_the_disk(dta: &mut Dta) {
 
 #[test]
 fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
-    let mut dta = Dta::unlocked("burnt");
+    let mut dta = Dta::unlocked("solo");
     let acme = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = acme.client_share(&dta, &identity).json()["share"].clone();
@@ -68,7 +68,7 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
 
 #[test]
 fn a_log_that_the_second_hsm_signed_is_taken_over_and_begun_anew_with_the_first() {
-    let mut dta = Dta::unlocked("signed");
+    let mut dta = Dta::unlocked("solo");
     let acme = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     let before = acme.client_share(&dta, &identity).json()["share"].clone();
@@ -139,7 +139,7 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
 #[test]
 fn a_backup_that_is_older_than_a_spare_hsms_anchor_is_refused() {
     let spare = started_hsm();
-    let mut dta = Dta::initialise("behind", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     configure_hsm_sockets(&dta, &[&spare.socket()]);
     dta.start();
     dta.unlock(&[1, 2]);

@@ -117,7 +117,7 @@ fn a_made_up_shard_opened_brings_neither_an_older_registry_nor_other_approvers()
 
 #[test]
 fn an_entry_after_a_stop_is_refused_and_the_remedy_works() {
-    let mut dta = Dta::unlocked("late");
+    let mut dta = Dta::unlocked("solo");
     stop(&mut dta);
     let journal = fs::read(dta.path("state/audit/journal")).unwrap();
     forge(&dta, json!({ "event": "log-key-exported", "operator": 0 }));
@@ -132,7 +132,7 @@ fn an_entry_after_a_stop_is_refused_and_the_remedy_works() {
 
 #[test]
 fn made_up_permits_put_no_revocation_off_and_the_auditor_hears_of_them() {
-    let mut dta = Dta::unlocked("future");
+    let mut dta = Dta::unlocked("solo");
     let acme = TestCustomer::register(&[&dta], "acme");
     let identity = new_identity();
     assert_eq!(acme.client_share(&dta, &identity).status, 200);
@@ -168,7 +168,7 @@ fn made_up_permits_put_no_revocation_off_and_the_auditor_hears_of_them() {
 
 #[test]
 fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
-    let mut dta = Dta::unlocked("twins");
+    let mut dta = Dta::unlocked("solo");
     let _acme = TestCustomer::register(&[&dta], "acme");
     backup(&dta, "early.backup").ok();
     let _other = TestCustomer::register(&[&dta], "other");
@@ -254,7 +254,7 @@ fn the_log_that_was_lost_does_not_come_back_in_place_of_the_new_one() {
 
 #[test]
 fn a_manifest_cut_from_the_chain_is_noticed_without_the_hsm() {
-    let mut dta = Dta::unlocked("cut");
+    let mut dta = Dta::unlocked("solo");
     let second = started_hsm();
     dta.add_hsm(&second.socket(), "both", &[1, 3]).ok();
     stop(&mut dta);
@@ -271,7 +271,7 @@ fn a_manifest_cut_from_the_chain_is_noticed_without_the_hsm() {
 
 #[test]
 fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions_are_made() {
-    let mut dta = Dta::unlocked("covered");
+    let mut dta = Dta::unlocked("solo");
     let acme = TestCustomer::register(&[&dta], "acme");
     dta.operator("customer rotate acme").ok();
     let signed = signed_size(&dta);
@@ -307,7 +307,7 @@ fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions
 
 #[test]
 fn a_link_in_the_state_directory_makes_the_authority_write_no_other_file() {
-    let mut dta = Dta::initialise("links", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     fs::write(dta.path("victim"), "untouched").unwrap();
     let link = |dta: &Dta, name: &str| {
         let _ = fs::remove_file(dta.path(name));

@@ -17,7 +17,7 @@ use crate::common::{Dta, write_private};
 
 #[test]
 fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
-    let mut dta = Dta::initialise("oracle", 2, 3);
+    let mut dta = Dta::initialise("solo", 2, 3);
     let mut hsm = start_hsm_with_a_log(&dta);
     dta.start_authority();
     dta.start_proxy();
@@ -233,7 +233,7 @@ impl IssuedSecrets {
 
 #[test]
 fn a_share_that_was_entered_is_in_no_file_or_log_whatever_becomes_of_its_session() {
-    let mut dta = Dta::initialise("pending", 2, 2);
+    let mut dta = Dta::initialise("solo", 2, 2);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     dta.operator("session close").ok();
@@ -258,7 +258,7 @@ pub fn share_value(dta: &Dta, number: u8) -> Vec<u8> {
 
 #[test]
 fn no_process_leaves_a_core_file_and_no_unit_swaps() {
-    let dta = Dta::unlocked("cores");
+    let dta = Dta::unlocked("solo");
     let has_no_core = |id: u32| {
         let limits = std::fs::read_to_string(format!("/proc/{id}/limits")).unwrap();
         let line = limits

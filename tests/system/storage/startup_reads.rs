@@ -9,7 +9,7 @@ use crate::common::process::{ServerProcess, authority_for, dta, wait_for};
 
 #[test]
 fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_specification() {
-    let mut instance = Dta::unlocked("reads");
+    let mut instance = Dta::unlocked("solo");
     TestCustomer::register(&[&instance], "acme");
     instance.authority.take().unwrap().terminate();
     let program = authority_for(dta());

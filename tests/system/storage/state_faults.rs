@@ -7,7 +7,7 @@ use crate::common::{Dta, copy_directory};
 
 #[test]
 fn a_second_ceremony_into_the_same_directory_is_refused() {
-    let dta = Dta::initialise("twice", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let printed = dta.run_ceremony();
     assert_eq!(printed.code, 6, "{printed:?}");
@@ -23,7 +23,7 @@ fn a_second_ceremony_into_the_same_directory_is_refused() {
 
 #[test]
 fn a_second_authority_on_one_state_directory_is_refused() {
-    let mut dta = Dta::initialise("pair", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     let mut second = dta.spawn_authority(&[]);
     assert_eq!(second.wait_for_end(), 6, "{}", second.log());
@@ -38,7 +38,7 @@ fn a_row_deleted_or_added_by_hand_is_noticed_at_unlock() {
         "UPDATE customer SET body = replace(body, 'suspended', 'active')",
         "INSERT INTO customer SELECT 'third', body, mac FROM customer WHERE key = 'acme'",
     ] {
-        let mut dta = Dta::unlocked("rows");
+        let mut dta = Dta::unlocked("solo");
         let _acme = TestCustomer::register(&[&dta], "acme");
         let _other = TestCustomer::register(&[&dta], "other");
         dta.operator("customer suspend other").ok();
@@ -64,7 +64,7 @@ fn a_row_deleted_or_added_by_hand_is_noticed_at_unlock() {
 
 #[test]
 fn a_generation_changed_by_hand_does_not_lock_the_true_state_out() {
-    let mut dta = Dta::unlocked("forged");
+    let mut dta = Dta::unlocked("solo");
     let _acme = TestCustomer::register(&[&dta], "acme");
     dta.authority.as_mut().unwrap().terminate();
     copy_directory(&dta.path("state"), &dta.path("copy"));
@@ -111,7 +111,7 @@ fn an_older_copy_of_the_whole_state_directory_is_noticed_at_start() {
 
 #[test]
 fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
-    let mut dta = Dta::unlocked("burnt");
+    let mut dta = Dta::unlocked("solo");
     let listed = dta.operator("hsm list --json").ok();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
     let text = |field: &str| listed["hsms"][0][field].as_str().unwrap().to_owned();
@@ -148,7 +148,7 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
 
 #[test]
 fn an_older_copy_of_state_db_alone_is_noticed_at_start() {
-    let mut dta = Dta::unlocked("olddb");
+    let mut dta = Dta::unlocked("solo");
     dta.authority.as_mut().unwrap().terminate();
     std::fs::copy(dta.path("state/state.db"), dta.path("old.db")).unwrap();
     dta.start_authority();
@@ -166,7 +166,7 @@ fn an_older_copy_of_state_db_alone_is_noticed_at_start() {
 
 #[test]
 fn a_missing_audit_log_is_refused_and_never_made_anew() {
-    let mut dta = Dta::unlocked("nolog");
+    let mut dta = Dta::unlocked("solo");
     dta.authority.as_mut().unwrap().terminate();
     std::fs::rename(dta.path("state/audit"), dta.path("elsewhere")).unwrap();
     let mut refused = dta.spawn_authority(&[]);
@@ -178,7 +178,7 @@ fn a_missing_audit_log_is_refused_and_never_made_anew() {
 fn killing_the_authority_at_any_moment_loses_no_accepted_change() {
     let moments = kills::kill_delays(12, 1_000, 0..60);
     let rounds = moments.len();
-    let mut dta = Dta::initialise("killed", 1, 1);
+    let mut dta = Dta::initialise("solo", 1, 1);
     dta.start();
     let mut accepted: Vec<String> = Vec::new();
     for (round, pause) in moments.enumerate() {

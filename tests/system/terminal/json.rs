@@ -116,7 +116,7 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
 
 #[test]
 fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printed() {
-    let dta = Dta::unlocked("twin");
+    let dta = Dta::unlocked("solo");
     let second = started_hsm();
     let new = second.socket().display().to_string();
     let socket = dta.arg("operator.sock");
@@ -141,7 +141,7 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
 
 #[test]
 fn json_drops_no_warning_about_a_plan() {
-    let dta = Dta::unlocked("noted");
+    let dta = Dta::unlocked("solo");
     let reshare = "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml >next.toml
         dta ceremony reshare next.toml --json";
     let opened = dta.sh(&format!("{reshare} --open"));

@@ -80,7 +80,7 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
 
 #[test]
 fn a_copy_on_paper_is_typed_back_at_the_terminal() {
-    let dta = Dta::initialise("typed", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let arguments =
@@ -116,7 +116,7 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
 
 #[test]
 fn a_holder_is_told_before_choosing_a_passphrase_that_it_alone_protects_the_page() {
-    let dta = Dta::initialise("alone", 1, 1);
+    let dta = Dta::initialise("solo", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let mut terminal = dta.on_terminal(

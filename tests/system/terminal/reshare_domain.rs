@@ -6,7 +6,7 @@ use crate::reshares::reshare_driver::ReshareDriver;
 
 #[test]
 fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
-    let dta = Dta::unlocked("called");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 1).with_domain(2, &["dave", "gina"]);
     plan.write_plan();
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
@@ -55,7 +55,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
 
 #[test]
 fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success() {
-    let dta = Dta::unlocked("absent");
+    let dta = Dta::unlocked("solo");
     let mut plan = ReshareDriver::new(&dta, 2, 2).with_domain(2, &["dave", "gina"]);
     plan.write_plan();
     // Recovery holders cannot be waived. The tool reports who is missing before it opens anything.

@@ -38,7 +38,7 @@ fn first_holder_answers_from_afar(dta: &Dta) -> Pty {
 
 #[test]
 fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
-    let dta = Dta::unlocked("ahead");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 1);
     plan.write_plan();
     plan.opened_for_holders_elsewhere();
@@ -290,7 +290,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
 
 #[test]
 fn a_page_of_a_new_share_is_read_back_again_after_a_mistake() {
-    let dta = Dta::unlocked("slip");
+    let dta = Dta::unlocked("solo");
     let plan = ReshareDriver::new(&dta, 1, 1);
     plan.write_plan();
     let mut arguments = arguments(&dta);

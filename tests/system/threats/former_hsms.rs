@@ -144,7 +144,7 @@ fn a_removed_hsm_gets_no_share_of_a_later_reshare_even_with_the_dismissed_holder
 
 #[test]
 fn the_token_of_an_aborted_addition_gets_no_share_although_m_holders_have_signed() {
-    let dta = Dta::unlocked("aborted");
+    let dta = Dta::unlocked("solo");
     let mut token = started_hsm();
     dta.sh(&format!(
         r#"dta hsm plan --add --hsm-socket {0} >add.toml; dta hsm add add.toml --open --hsm-socket {0}

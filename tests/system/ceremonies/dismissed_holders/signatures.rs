@@ -149,7 +149,7 @@ fn with_a_later_epoch(forgers: &DismissedHolders, chain: &ManifestChain) -> Mani
 
 #[test]
 fn a_share_at_hand_refuses_the_dismissed_holders_change_of_hsms() {
-    let dta = Dta::unlocked("hsms");
+    let dta = Dta::unlocked("solo");
     let laptop = HolderLaptop::after_a_reshare(&dta, "hsm-add");
     let second = started_hsm();
     dta.sh(&format!(
