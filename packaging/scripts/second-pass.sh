@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Chooses which of the login's tests are repeated on PostgreSQL. It reads a line `BINARY TEST` for each, and prints a
 # filterset of cargo-nextest. They all run if the code that stores the login's data differs from the last release's.
-# Otherwise a fifth runs, by DTA_TEST_SAMPLE, each module that has changed since then, and each that asks
-# which database it has.
+# Otherwise DTA_TEST_SAMPLE chooses a fifth, and some modules run whole.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 storage=(
   login/sql login/core/src/{store,records.rs,ids.rs,secrets.rs,app_registry,app_registry.rs}
   login/server/src/verifier/{database,cluster_sync}.rs
 )
+# Fails if one of these paths has been renamed, because git would then report no change to it.
 ls -d "${storage[@]}" >/dev/null
 # These files have code that runs only on PostgreSQL.
 mapfile -t -O ${#storage[@]} storage < <(grep -rlF 'is_shared()' login/{core,server}/src)
@@ -25,7 +25,8 @@ if ! git diff --quiet "$release" -- "${storage[@]}" ':!login/sql/src/harness.rs'
 fi
 echo "A sample runs, by DTA_TEST_SAMPLE=$DTA_TEST_SAMPLE. \`make test-login\` runs all." >&2
 
-# The first may have assertions that no test reaches on SQLite. The others may never have run on PostgreSQL.
+# A module that asks which database it has may have assertions that no test reaches on SQLite. A new or changed module
+# may never have run on PostgreSQL.
 modules=$({
   grep -rlE '\.postgres\b|is_postgres_run' "${tests[@]}"
   git diff --name-only "$release" -- "${tests[@]}"
