@@ -1,6 +1,6 @@
 //! The key ceremonies: the commands with which holders and operators initialise, unlock, change and recover a D-TA.
 //!
-//! Each ceremony is one folder, with its flags (`command`), procedure, steps, printed script and verifier.
+//! Each ceremony is one folder, with its flags (`command`), procedure, steps and verifier.
 //!
 //! | module | what |
 //! |---|---|
@@ -22,7 +22,7 @@
 //! | [`keys`] | key files, share files, pages and PINs |
 //! | [`terminal`] | screens, prompts, and the one routine in which a holder agrees and signs |
 //! | [`cli`] | flags, and the files that they name |
-//! | [`script`], [`verify`] | the parts of every script, and the checks of every verifier |
+//! | [`script`], [`verify`] | the printed checklists, and the checks of every verifier |
 //! | [`failure`] | what a stopped ceremony leaves behind |
 //!
 //! This crate may use `hsm` and the libraries in `crates/`, but not the authority, the proxy or the login service. The

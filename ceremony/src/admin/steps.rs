@@ -2,14 +2,11 @@
 
 use std::fmt::Display;
 
-use cli_support::fingerprint::BLANK;
 use operator_protocol::approval::approval_line;
 use operator_protocol::plan::{ApprovalPlan, HolderSetPlan};
 use operator_protocol::steps::CeremonyStep;
-use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
+use quorum::{AdminChain, ShareIndex, Threshold};
 
-/// The name of the step that the holders come to the keyboard for.
-pub(super) const SHARES: &str = "shares";
 const SHARE: &str = "share";
 
 /// What happened to an HSM's user PIN.
@@ -25,32 +22,6 @@ pub(crate) fn count(hsms: usize, next: &HolderSetPlan, approval: Option<&Approva
     5 + 2 * hsms + usize::from(next.threshold.n()) + usize::from(approval.is_some())
 }
 
-/// Every step in order, assuming that all holders attend. Facts known only during the ceremony are blank.
-pub(crate) fn sequence(
-    (next, approval): (&HolderSetPlan, Option<&ApprovalPlan>),
-    manifest: &Manifest,
-    user_pin: UserPinOutcome,
-) -> Vec<CeremonyStep> {
-    let threshold = next.threshold;
-    let hsms = || manifest.hsm_keys.iter().map(|key| &key.hsm);
-
-    let mut steps = vec![status(&describe_set(BLANK, BLANK, BLANK), BLANK, threshold)];
-    steps.extend(approval.map(|approval| approvals(BLANK, approval.m)));
-    steps.push(shares(BLANK, BLANK));
-    steps.extend(hsms().map(|hsm| check(hsm, BLANK)));
-
-    steps.push(deal(threshold, BLANK, BLANK));
-    let holders = threshold.indexes().zip(&next.holders);
-    steps.extend(holders.map(|(index, holder)| share(index, threshold.n(), &holder.name)));
-    steps.push(record(BLANK, BLANK));
-
-    // Only the first HSM gets the user PIN.
-    let pins = std::iter::once(user_pin).chain(std::iter::repeat(UserPinOutcome::Unchanged));
-    steps.extend(hsms().zip(pins).map(|(hsm, pin)| change(hsm, pin)));
-    steps.push(done(&describe_set(BLANK, BLANK, threshold), ""));
-    steps
-}
-
 /// Which set holds the SO PIN, and who gets the next set.
 pub(super) fn status(set: &str, next: &str, threshold: Threshold) -> CeremonyStep {
     let line = format!("{set}; the next set ({threshold} holders) is for {next}");
@@ -63,7 +34,7 @@ pub(super) fn approvals(names: &str, needed: u8) -> CeremonyStep {
 
 pub(super) fn shares(names: &str, number: impl Display) -> CeremonyStep {
     let line = format!("{names} gave valid shares of admin set {number}; this is logged");
-    CeremonyStep::new(SHARES, line)
+    CeremonyStep::new("shares", line)
 }
 
 pub(super) fn check(hsm: impl Display, number: impl Display) -> CeremonyStep {
@@ -124,9 +95,10 @@ pub(super) fn settled(serial: &str, number: u32, already: bool) -> CeremonyStep 
 /// Describes the newest set of a chain.
 pub(super) fn describe_current_set(chain: &AdminChain) -> String {
     let set = chain.current();
-    describe_set(set.set_id(), chain.number(), set.threshold())
-}
-
-fn describe_set(id: impl Display, number: impl Display, threshold: impl Display) -> String {
-    format!("admin set {id} (number {number}, {threshold} holders) holds the SO PIN")
+    format!(
+        "admin set {} (number {}, {} holders) holds the SO PIN",
+        set.set_id(),
+        chain.number(),
+        set.threshold()
+    )
 }

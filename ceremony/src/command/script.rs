@@ -2,21 +2,23 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, ExitKind, Result};
+use base::error::usage;
+use base::{Error, Result};
 use operator_protocol::plan::{AnyPlan, CeremonyPlan};
 use quorum::{Manifest, SetKind};
 
-use crate::admin::AdminScriptKind;
 use crate::cli::documents::read_manifest_in_force;
 use crate::cli::plan_file::PlanFile;
 use crate::script::CeremonyScript;
+use crate::script::checklist::Checklist;
 
-/// Print the script of a ceremony. It lists the roles, the materials, the steps to initial, and what to do if a step
-/// fails.
+/// Print the script of an initial key ceremony, or the checklist of a later ceremony.
 ///
-/// Without --for, the plan selects the script: an initial key ceremony, a reshare with everybody at one terminal (if it
-/// has `succeeds`), or a change of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only
-/// --manifest, and no plan.
+/// Both list who attends, the fingerprints to compare, and items to initial. The script also has every line of output,
+/// and what to do if a step fails.
+///
+/// Without --for, the plan selects the ceremony: an initial key ceremony, a reshare (if it has `succeeds`), or a change
+/// of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only --manifest, and no plan.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta ceremony script plan.toml --html > script.html\n  \
@@ -79,69 +81,59 @@ pub(crate) fn run_script(args: CeremonyScriptArgs) -> Result {
 
 impl CeremonyScriptArgs {
     fn script(&self) -> Result<CeremonyScript> {
-        let Some(path) = &self.plan else {
-            return self.without_plan();
+        let plan = match &self.plan {
+            Some(path) => Some((path, PlanFile::read(path)?.any_plan(false)?)),
+            None => None,
         };
 
-        let of_admin = |plan: &CeremonyPlan, what| -> Result<CeremonyScript> {
-            Ok(CeremonyScript::for_admin(what, plan, &self.manifest()?)?)
-        };
-        match PlanFile::read(path)?.any_plan(false)? {
-            AnyPlan::Hsm(plan) => match self.ceremony {
-                None | Some(ScriptKind::Hsm) => {
-                    Ok(CeremonyScript::for_hsm_change(&plan, &self.manifest()?)?)
-                }
-                Some(_) => Err(wrong_plan_error(path, "a change of HSMs")),
-            },
-            AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(default_kind(&plan)) {
-                ScriptKind::Run => {
-                    if self.manifest.is_some() {
+        let checklist = match (&plan, self.ceremony) {
+            (None, Some(ScriptKind::Restore)) => Checklist::restore(&self.manifest()?)?,
+            (None, Some(ScriptKind::Drill)) => {
+                Checklist::drill(SetKind::Unlock, &self.manifest()?)?
+            }
+            (None, Some(ScriptKind::DomainDrill)) => {
+                Checklist::drill(SetKind::Domain, &self.manifest()?)?
+            }
+            (None, _) => {
+                return Err(
+                    usage("this ceremony needs a plan").remedy_is("pass the plan before the flags")
+                );
+            }
+            (Some((_, AnyPlan::Hsm(plan))), None | Some(ScriptKind::Hsm)) => {
+                Checklist::hsm_change(plan, &self.manifest()?)?
+            }
+            (Some((path, AnyPlan::Hsm(_))), _) => {
+                return Err(wrong_plan_error(path, "a change of HSMs"));
+            }
+            (Some((path, AnyPlan::Ceremony(plan))), kind) => {
+                match kind.unwrap_or(default_kind(plan)) {
+                    ScriptKind::Run if self.manifest.is_some() => {
                         return Err(cli_support::ignored_args::error(
                             "--manifest",
                             "for an initial key ceremony",
                         ));
                     }
-                    Ok(CeremonyScript::for_init(&plan)?)
+                    ScriptKind::Run => return CeremonyScript::for_init(plan),
+                    ScriptKind::Reshare => Checklist::reshare(plan, &self.manifest()?)?,
+                    ScriptKind::Recover => Checklist::recovery(plan, &self.manifest()?)?,
+                    ScriptKind::ResetPin => Checklist::pin_reset(plan, &self.manifest()?)?,
+                    ScriptKind::Renew => Checklist::admin_renewal(plan, &self.manifest()?)?,
+                    ScriptKind::Hsm => return Err(wrong_plan_error(path, "holders")),
+                    ScriptKind::Restore | ScriptKind::Drill | ScriptKind::DomainDrill => {
+                        return Err(usage("a restore and a drill have no plan")
+                            .remedy_is("omit the plan, and pass --manifest"));
+                    }
                 }
-                ScriptKind::Reshare => Ok(CeremonyScript::for_reshare(&plan, &self.manifest()?)?),
-                ScriptKind::Recover => Ok(CeremonyScript::for_recovery(&plan, &self.manifest()?)?),
-                ScriptKind::ResetPin => of_admin(&plan, AdminScriptKind::ResetPin),
-                ScriptKind::Renew => of_admin(&plan, AdminScriptKind::Renew),
-                ScriptKind::Hsm => Err(wrong_plan_error(path, "holders")),
-                ScriptKind::Restore | ScriptKind::Drill | ScriptKind::DomainDrill => {
-                    let message = "a restore and a drill have no plan";
-                    Err(Error::new(ExitKind::Usage, message)
-                        .remedy_is("omit the plan, and pass --manifest"))
-                }
-            },
-        }
-    }
-
-    /// The scripts for ceremonies that have no plan.
-    fn without_plan(&self) -> Result<CeremonyScript> {
-        match self.ceremony {
-            Some(ScriptKind::Restore) => Ok(CeremonyScript::for_restore(&self.manifest()?)),
-            Some(ScriptKind::Drill) => Ok(CeremonyScript::for_drill(
-                SetKind::Unlock,
-                &self.manifest()?,
-            )?),
-            Some(ScriptKind::DomainDrill) => Ok(CeremonyScript::for_drill(
-                SetKind::Domain,
-                &self.manifest()?,
-            )?),
-            _ => {
-                let message = "this ceremony needs a plan";
-                Err(Error::new(ExitKind::Usage, message)
-                    .remedy_is("pass the plan before the flags"))
             }
-        }
+        };
+        Ok(checklist.into_script())
     }
 
     fn manifest(&self) -> Result<Manifest> {
         let path = self.manifest.as_deref().ok_or_else(|| {
             let message =
-                "--manifest is required for an existing D-TA, because the printed script lists the holders and HSMs from its manifest";
-            Error::new(ExitKind::Usage, message).remedy_is(
+                "--manifest is required for an existing D-TA, because the checklist lists the holders from its manifest";
+            usage(message).remedy_is(
                 "pass --manifest with the last manifest.json or manifest-NUMBER.json",
             )
         })?;
@@ -161,5 +153,5 @@ fn wrong_plan_error(path: &Path, of: &str) -> Error {
         "{} is a plan for {of}, not for this ceremony",
         path.display()
     );
-    Error::new(ExitKind::Usage, message).remedy_is("omit --for, or pass the plan for that ceremony")
+    usage(message).remedy_is("omit --for, or pass the plan for that ceremony")
 }

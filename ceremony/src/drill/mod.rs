@@ -12,7 +12,6 @@
 mod by_email;
 pub(crate) mod command;
 mod domain;
-mod script;
 
 use std::fmt::Display;
 

@@ -25,5 +25,4 @@ pub use outputs::{DealtShareFiles, MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_
 pub(crate) use prepare::NewTokenKeys;
 pub(crate) use run::{InitCeremony, no_such_share, verify_wrap, with_child_hsm_remedy};
 pub use run::{InitInputs, InitPurpose, InitReport, node_name, run};
-pub(crate) use script::screens;
 pub use verify::{InitDocuments, verify};

@@ -3,17 +3,15 @@
 
 use base::Result;
 use operator_protocol::plan::{CeremonyPlan, HolderSetPlan};
-use operator_protocol::steps::CeremonyStep;
 use quorum::SetKind;
 
 use super::run::ensure_init_plan;
 use super::steps;
-use crate::script::CeremonyScript;
 use crate::script::common_sections::{
-    self, AUTHORITY_ID, DOES_NOT_AGREE, TRANSCRIPT, approval_flags, approvers, hand_over_checks,
-    holder_turn, numbered, planned_holders,
+    self, TRANSCRIPT, approvers, hand_over_checks, planned_holders,
 };
-use crate::script::render::{ScriptEntry, ScriptSection, task};
+use crate::script::render::{ScriptEntry, ScriptSection, exception_sheets, task};
+use crate::script::{CeremonyScript, PLAN};
 
 impl CeremonyScript {
     /// The script for the initial ceremony in `plan`.
@@ -22,7 +20,8 @@ impl CeremonyScript {
     /// When that ceremony could not be carried out.
     pub fn for_init(plan: &CeremonyPlan) -> Result<Self> {
         ensure_init_plan(plan)?;
-        Ok(Self::new("Ceremony script", plan, sections(plan)))
+        let title = format!("Ceremony script: {}", plan.authority);
+        Ok(Self::new(title, PLAN, plan.hash.as_bytes(), sections(plan)))
     }
 }
 
@@ -92,8 +91,17 @@ fn materials(plan: &CeremonyPlan) -> ScriptSection {
             "the HSM's current SO PIN; it is tried once, and is no longer valid after the last step",
         ));
     }
+    if let Some(approval) = &plan.approval {
+        entries.push(task(format!(
+            "{} approval files from the approvers",
+            approval.m
+        )));
+    }
 
-    common_sections::materials(entries, plan.approval.as_ref())
+    ScriptSection {
+        title: "Materials",
+        entries,
+    }
 }
 
 fn before(plan: &CeremonyPlan) -> ScriptSection {
@@ -108,38 +116,52 @@ fn before(plan: &CeremonyPlan) -> ScriptSection {
 }
 
 fn steps(plan: &CeremonyPlan) -> ScriptSection {
-    let approvals = approval_flags(plan.approval.as_ref());
+    let approvals = match plan.approval {
+        Some(_) => " --approval FILE ...",
+        None => "",
+    };
     let mut entries = vec![task(format!(
         "command: dta ceremony run plan.toml --instance NAME --out DIR{approvals}"
     ))];
-    entries.extend(screens(plan, steps::sequence(plan)));
+
+    let sequence = steps::sequence(plan);
+    let total = sequence.len();
+    let mut holders = plan.sets().flat_map(|(_, set)| &set.holders);
+    let mut came = Vec::new();
+    for (number, step) in (1..).zip(sequence) {
+        // A holder with shares of several sets takes them all in one turn.
+        if steps::SHARE.contains(&step.name)
+            && let Some(holder) = holders.next()
+            && !came.contains(&holder.sign_key)
+        {
+            came.push(holder.sign_key);
+            entries.push(holder_turn(holder.name.as_str()));
+        }
+        entries.push(ScriptEntry::Screen {
+            head: format!("{number}/{total}"),
+            text: step.line,
+        });
+    }
+
     ScriptSection {
         title: "Run the ceremony, and check each line of output",
         entries,
     }
 }
 
-/// The screens of an initial ceremony or a recovery. Before a holder's first share, the script calls them to the
-/// keyboard.
-pub(crate) fn screens(plan: &CeremonyPlan, sequence: Vec<CeremonyStep>) -> Vec<ScriptEntry> {
-    let mut holders = plan.sets().flat_map(|(_, set)| &set.holders);
-    let mut came = Vec::new();
-    numbered(sequence.into_iter().map(|step| {
-        let holder = steps::SHARE
-            .contains(&step.name)
-            .then(|| holders.next())
-            .flatten()
-            .filter(|holder| !came.contains(&holder.sign_key));
-        came.extend(holder.map(|holder| holder.sign_key));
-        (
-            holder.map(|holder| holder_turn(holder.name.as_str())),
-            step.line,
-        )
-    }))
+fn holder_turn(name: &str) -> ScriptEntry {
+    task(format!(
+        "{name} comes to the keyboard alone, plugs in their own medium, and enters their key file and passphrase; \
+         reads what is asked, compares it with this script, and answers y only if they agree; for each copy, chooses \
+         file or paper, and a PIN or none; a paper copy is printed and read back from the printout"
+    ))
 }
 
 fn after(plan: &CeremonyPlan) -> ScriptSection {
-    let mut entries = Vec::from(AUTHORITY_ID);
+    let mut entries = vec![
+        ScriptEntry::WriteIn("authority id, first 6 words"),
+        ScriptEntry::WriteIn("authority id, last 6 words"),
+    ];
     entries.extend(TRANSCRIPT);
     entries.push(task(
         "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
@@ -187,19 +209,31 @@ fn exceptions(plan: &CeremonyPlan) -> ScriptSection {
     );
     let killed = format!("{killed} Otherwise use new directories and start section 4 again.");
 
-    common_sections::exceptions([
+    exception_sheets(&[
+        (
+            "A hash, fingerprint or key that is read out does not match",
+            "Stop. Nobody continues alone. Find out which file is wrong, and start again with the right one.",
+        ),
         (
             "A holder is absent, or a key file cannot be decrypted",
             "Stop before the command in section 4. All holders in the plan must attend; otherwise you need a new \
              plan. Holders who cannot travel can join later, in a reshare by email, with their own copy of \
-             dta-holder.html.".to_owned(),
+             dta-holder.html.",
         ),
-        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
-        ("The command fails", failed),
-        ("The power fails, or the process is killed", killed),
+        (
+            "A holder does not agree",
+            "Nothing was signed with that key. Write down why. If the objection remains, the operator ends the \
+             ceremony with Ctrl-C. Otherwise the holder may come again.",
+        ),
+        ("The command fails", &failed),
+        ("The power fails, or the process is killed", &killed),
         (
             "A share cannot be read back",
-            "The command stops by itself. Use another disk for --out and start section 4 again.".to_owned(),
+            "The command stops by itself. Use another disk for --out and start section 4 again.",
+        ),
+        (
+            "Somebody leaves the room",
+            "Pause after the current step. Write down who left and when. Continue when everybody is back.",
         ),
     ])
 }

@@ -15,7 +15,6 @@
 pub(crate) mod command;
 mod lost_log;
 mod pinned_commitments;
-mod script;
 mod verify;
 
 use std::path::{Path, PathBuf};

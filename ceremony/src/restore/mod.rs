@@ -8,7 +8,6 @@
 
 pub(crate) mod command;
 mod log_records;
-mod script;
 pub(crate) mod steps;
 
 use std::ops::ControlFlow;

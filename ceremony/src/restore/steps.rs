@@ -2,33 +2,9 @@
 
 use std::fmt::Display;
 
-use cli_support::fingerprint::BLANK;
 use operator_protocol::steps::CeremonyStep;
-use quorum::Manifest;
 
 pub(crate) const COUNT: usize = 6;
-
-/// Every step of a restore with a surviving log, in order. Facts known only during the restore are blank.
-pub(crate) fn sequence(in_backup: &Manifest) -> [CeremonyStep; COUNT] {
-    // With several HSMs any one of them will do.
-    let [label, serial, key] = match &in_backup.hsm_keys[..] {
-        [only] => [&only.token_label, &only.hsm, &only.key_label].map(|name| name.as_str()),
-        _ => [BLANK; 3],
-    };
-    let node = match &in_backup.node_keys[..] {
-        [only] => only.node.as_str(),
-        _ => BLANK,
-    };
-
-    [
-        backup(&in_backup.authority, BLANK, node),
-        directory(BLANK),
-        token(label, serial, false),
-        seal_key(key),
-        log_continued(BLANK),
-        done(BLANK, BLANK),
-    ]
-}
 
 pub(super) fn backup(
     authority: impl Display,

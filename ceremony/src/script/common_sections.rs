@@ -1,10 +1,10 @@
-//! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
+//! What the script and the checklists share: the attendees, the first checks, and the handing over of shares.
 
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::plan::{ApprovalPlan, HolderSetPlan, PlannedHolder};
 use quorum::{Holder, HolderSet, SetKind};
 
-use super::render::{ScriptEntry, ScriptSection, exception_sheets, labelled_task, task};
+use super::render::{ScriptEntry, ScriptSection, labelled_task, task};
 
 /// The operator and the witnesses.
 fn operator_and_witnesses() -> [ScriptEntry; 3] {
@@ -51,14 +51,6 @@ pub(crate) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<ScriptEntry> {
         .collect()
 }
 
-/// ` --approval FILE ...` if the plan names approvers.
-pub(crate) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
-    match approval {
-        Some(_) => " --approval FILE ...",
-        None => "",
-    }
-}
-
 /// The Roles section: the introduction, the operator and witnesses, and the other participants.
 pub(crate) fn roles(
     introduction: String,
@@ -85,18 +77,6 @@ pub(crate) fn roles(
     }
 }
 
-/// The section that lists what to bring.
-pub(crate) fn materials(own: Vec<ScriptEntry>, approval: Option<&ApprovalPlan>) -> ScriptSection {
-    let mut entries = own;
-    entries.extend(
-        approval.map(|approval| task(format!("{} approval files from the approvers", approval.m))),
-    );
-    ScriptSection {
-        title: "Materials",
-        entries,
-    }
-}
-
 /// The checks on a plan, and what is read out, before the ceremony starts.
 pub(crate) fn plan_checks(
     approval: Option<&ApprovalPlan>,
@@ -108,7 +88,11 @@ pub(crate) fn plan_checks(
         task(COMPARE_FINGERPRINTS),
     ];
 
-    entries.extend(approval_check(approval));
+    if approval.is_some() {
+        entries.push(task(
+            "each approver has confirmed the same fingerprint and run: dta ceremony approve plan.toml --holder-key FILE",
+        ));
+    }
     let notices = notices.into_iter();
     entries.extend(notices.map(|notice| ScriptEntry::Text(format!("Note: {notice}"))));
     entries
@@ -117,59 +101,7 @@ pub(crate) fn plan_checks(
 /// The check of everybody's fingerprint. A signing key alone does not show to whom a share is encrypted.
 pub(crate) const COMPARE_FINGERPRINTS: &str = "each person listed by dta ceremony check has read out their fingerprint from their own notes, and it matches the fingerprint under their name, both on the screen and under Roles";
 
-/// The check that the approvers have signed, if the plan names any.
-pub(crate) fn approval_check(approval: Option<&ApprovalPlan>) -> Option<ScriptEntry> {
-    let text = "each approver has confirmed the same fingerprint and run: dta ceremony approve plan.toml --holder-key FILE";
-    approval.map(|_| task(text))
-}
-
-/// The steps of a ceremony as the screen will show them. Each line is preceded by who comes to the keyboard, if
-/// anybody.
-pub(crate) fn numbered(
-    steps: impl ExactSizeIterator<Item = (Option<ScriptEntry>, String)>,
-) -> Vec<ScriptEntry> {
-    let total = steps.len();
-    let mut entries = Vec::new();
-    for (number, (before, text)) in (1..).zip(steps) {
-        entries.extend(before);
-        entries.push(ScriptEntry::Screen {
-            head: format!("{number}/{total}"),
-            text,
-        });
-    }
-    entries
-}
-
-/// What a holder does between typing the passphrase and signing.
-pub(crate) const AGREES: &str =
-    "reads what is asked, compares it with this script, and answers y only if they agree";
-
-/// What to do when a holder answers no.
-pub(crate) const DOES_NOT_AGREE: &str = "Nothing was signed with that key. Write down why. If the objection remains, the operator ends the ceremony with \
-    Ctrl-C. Otherwise the holder may come again.";
-
-/// The exception sheet for a holder who answers remotely. `commands` says how the operator gets the request.
-pub(crate) fn remote_holder_sheet(commands: &str) -> (&'static str, String) {
-    let steps = format!(
-        "{commands}. Send the request as text. The holder answers it with their own copy of dta-holder.html, or \
-         with dta answer. Never send dta-holder.html itself."
-    );
-    ("A holder can only answer remotely", steps)
-}
-
-/// An unnumbered screen line.
-pub(crate) fn screen(text: impl Into<String>) -> ScriptEntry {
-    ScriptEntry::Screen {
-        head: String::new(),
-        text: text.into(),
-    }
-}
-
 /// Lines for writing down the first and last words of a hash that is read out.
-pub(crate) const AUTHORITY_ID: [ScriptEntry; 2] = [
-    ScriptEntry::WriteIn("authority id, first 6 words"),
-    ScriptEntry::WriteIn("authority id, last 6 words"),
-];
 pub(crate) const MANIFEST: [ScriptEntry; 2] = [
     ScriptEntry::WriteIn("manifest, first 6 words"),
     ScriptEntry::WriteIn("manifest, last 6 words"),
@@ -209,33 +141,4 @@ pub(crate) fn hand_over_checks<'a>(
         }
     }
     entries
-}
-
-/// The exception sheets: this ceremony's own problems, placed between those common to all ceremonies.
-pub(crate) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) -> ScriptSection {
-    let differs = (
-        "A hash, fingerprint or key that is read out does not match",
-        "Stop. Nobody continues alone. Find out which file is wrong, and start again with the right one.".to_owned(),
-    );
-    let leaves = (
-        "Somebody leaves the room",
-        "Pause after the current step. Write down who left and when. Continue when everybody is back.".to_owned(),
-    );
-
-    let mut sheets = vec![differs];
-    sheets.extend(own);
-    sheets.push(leaves);
-    exception_sheets(&sheets)
-}
-
-/// The holder's turn.
-pub(crate) fn holder_turn(name: &str) -> ScriptEntry {
-    labelled_task(
-        "",
-        format!(
-            "{name} comes to the keyboard alone, plugs in their own medium, and enters their key file and \
-             passphrase; {AGREES}; for each copy, chooses file or paper, and a PIN or none; a paper copy is \
-             printed and read back from the printout"
-        ),
-    )
 }

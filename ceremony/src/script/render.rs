@@ -52,7 +52,7 @@ pub(crate) fn task(text: impl Into<String>) -> ScriptEntry {
 }
 
 /// Each possible problem with its remedy, and a line to write on.
-pub(super) fn exception_sheets(sheets: &[(&str, String)]) -> ScriptSection {
+pub(crate) fn exception_sheets(sheets: &[(&str, &str)]) -> ScriptSection {
     let mut entries = Vec::new();
     for (what, text) in sheets {
         entries.push(task(format!("{what}. {text}")));

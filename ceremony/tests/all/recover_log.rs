@@ -7,7 +7,6 @@ use std::path::Path;
 use audit::{AuditEvent, AuditLog, Checkpoint, LogOptions, VerifierKey};
 use ceremony::failure::CeremonyFailure;
 use ceremony::recover::RecoveryReport;
-use ceremony::script::CeremonyScript;
 use test_ceremony::refusal::assert_refused;
 
 use crate::lost_hsm_fixture::LostHsmFixture;
@@ -131,32 +130,6 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
         "{why}"
     );
     crate::recover::assert_rolled_back(&lost, &failure);
-}
-
-#[test]
-fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_domain_holders() {
-    let lost = LostHsmFixture::new();
-    let script = CeremonyScript::for_recovery(&lost.plan, lost.backup.chain().current()).unwrap();
-    let text = script.to_text();
-    let recovered = lost.recover("b").unwrap();
-    let bytes = fs::read(&recovered.transcript).unwrap();
-    let signed = operator_protocol::transcript::SignedTranscript::parse(&bytes).unwrap();
-    // Three steps follow the recorded ones: closing the transcript, writing the files, and the commit.
-    let total = signed.transcript.steps.len() + 3;
-    for step in &signed.transcript.steps {
-        assert!(
-            text.contains(&format!(" {}/{total}  > ", step.number)),
-            "{text}"
-        );
-    }
-    for name in ["fred", "anna", "gina"] {
-        assert!(text.contains(name), "{text}");
-    }
-    assert!(text.contains("recovery holder 2 of 2 comes"), "{text}");
-    assert!(
-        text.lines().all(|line| line.chars().count() <= 80),
-        "{text}"
-    );
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
         (&["--for", "reset-pin"], "this ceremony needs a plan"),
         (
             &["--for", "drill"],
-            "--manifest is required for an existing D-TA, because the printed script lists the holders and HSMs",
+            "--manifest is required for an existing D-TA, because the checklist lists the holders",
         ),
         (
             &["plan.toml", "--for", "restore"],

@@ -6,7 +6,6 @@ mod declare_gone;
 mod in_person;
 mod outputs;
 mod plan;
-mod script;
 mod steps;
 #[cfg(test)]
 mod tests;

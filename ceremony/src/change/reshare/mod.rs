@@ -10,7 +10,6 @@ mod guided;
 mod in_person;
 mod new_share;
 mod progress;
-mod script;
 pub(crate) mod steps;
 mod submit;
 #[cfg(test)]

@@ -34,11 +34,6 @@ pub(crate) fn sequence(plan: &CeremonyPlan, in_force: &Manifest) -> Vec<Ceremony
     steps
 }
 
-/// Whether a holder comes to the keyboard for this step.
-pub(super) fn is_holder_step(step: &CeremonyStep) -> bool {
-    [consent(BLANK).name, SHARE].contains(&step.name)
-}
-
 pub(super) fn proposal(
     plan: &CeremonyPlan,
     set_id: impl Display,

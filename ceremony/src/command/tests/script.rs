@@ -1,18 +1,17 @@
 use base::ExitKind;
-use operator_protocol::change::ProposalError;
+use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::{
     CeremonyPlan, PlanTemplateInput, PlannedHsmToken, TemplateHolderSet, parse_plan, template,
 };
 use quorum::SetKind;
 
-use crate::admin::steps::UserPinOutcome;
-use crate::admin::{self, AdminScriptKind};
 use crate::change::reshare::testing::ReshareFixture;
+use crate::init;
 use crate::keys::HolderSecrets;
+use crate::script::CeremonyScript;
+use crate::script::checklist::Checklist;
 use crate::script::render::ScriptEntry;
-use crate::script::*;
-use crate::{drill, init, restore};
 
 fn plan(label: &str) -> CeremonyPlan {
     plan_with(label, [None, None])
@@ -83,7 +82,7 @@ fn the_script_has_every_step_of_the_ceremony_in_order_and_no_other() {
     assert_eq!(lines.len(), 19);
     let text = script.to_text();
     assert_has_fingerprint(&text, plan.hash.as_bytes());
-    for person in holder::key_fingerprint::ClaimedKeyOwner::all_in(&plan) {
+    for person in ClaimedKeyOwner::all_in(&plan) {
         let words = person.fingerprint();
         assert!(text.contains(&words), "{person}: {text}");
     }
@@ -153,29 +152,30 @@ fn the_page_is_self_contained_and_escaped() {
 }
 
 #[test]
-fn the_script_of_a_reshare_has_the_lines_of_the_command_and_both_rosters() {
+fn a_checklist_has_the_hash_to_compare_and_the_fingerprint_of_everybody_who_attends() {
     let fixture = ReshareFixture::new((2, 3), (3, 4));
     let in_force = fixture.old.chain.current();
-    let script = CeremonyScript::for_reshare(&fixture.plan, in_force).unwrap();
-    let lines: Vec<_> = crate::change::reshare::steps::sequence(&fixture.plan, in_force)
-        .into_iter()
-        .map(|step| step.line)
-        .collect();
-    assert_eq!(shown(&script), lines);
-    // Proposal, change, 2 consents, 4 shares, commit, 1 key destroyed.
-    assert_eq!(lines.len(), 10);
-    assert!(lines[1].contains("3 of 4 instead of 2 of 3"), "{lines:#?}");
-    let text = script.to_text();
-    for old in in_force.unlock.roster() {
-        assert!(text.contains(old.name.as_str()), "{text}");
+    let reshare = Checklist::reshare(&fixture.plan, in_force).unwrap();
+    let reshare = reshare.into_script().to_text();
+    assert_has_fingerprint(&reshare, fixture.plan.hash.as_bytes());
+    for person in ClaimedKeyOwner::all_in(&fixture.plan) {
+        assert!(
+            reshare.contains(&person.fingerprint()),
+            "{person}: {reshare}"
+        );
     }
-    assert!(text.contains("new-4 comes to the keyboard alone"), "{text}");
-    let seal_key = &in_force.hsm_keys[0].key_label;
-    assert!(lines[9].contains(seal_key.as_str()), "{lines:#?}");
-    assert!(
-        text.lines().all(|line| line.chars().count() <= 80),
-        "{text}"
-    );
+
+    let restore = Checklist::restore(in_force).unwrap();
+    let restore = restore.into_script().to_text();
+    assert_has_fingerprint(&restore, in_force.hash().as_bytes());
+
+    // A holder in a manifest has the fingerprint that they wrote down when they generated their key.
+    for holder in &fixture.old.holders {
+        let [as_holder, _] = ClaimedKeyOwner::roles_of(holder.public());
+        for text in [&reshare, &restore] {
+            assert!(text.contains(&as_holder.fingerprint()), "{text}");
+        }
+    }
 }
 
 #[test]
@@ -194,103 +194,44 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
         remedy.contains("`dta restore FOLDER --new-hsm`"),
         "{remedy}"
     );
-    assert!(matches!(
-        CeremonyScript::for_reshare(&init_plan, in_force),
-        Err(ProposalError::PlanMismatch("authority"))
-    ));
-    for (plan, message) in [
-        (
-            &init_plan,
-            "the plan has no `succeeds`, so it is for an initial key ceremony, not a recovery",
-        ),
-        (
-            &fixture.plan,
-            "the D-TA in the backup has no recovery quorum, so nobody can recover it without its HSM",
-        ),
-    ] {
-        let error = CeremonyScript::for_recovery(plan, in_force).unwrap_err();
-        assert_eq!(error.to_string(), message);
-        assert_eq!(error.exit(), ExitKind::Refused);
-    }
+
     let other = ReshareFixture::new((2, 3), (2, 3));
-    assert!(matches!(
-        CeremonyScript::for_reshare(&fixture.plan, other.old.chain.current()),
-        Err(ProposalError::OtherPredecessor(_))
-    ));
-}
-
-#[test]
-fn the_script_of_a_restore_has_the_lines_of_the_command() {
-    let fixture = ReshareFixture::new((2, 3), (2, 3));
-    let in_force = fixture.old.chain.current();
-    let script = CeremonyScript::for_restore(in_force);
-    let lines = restore::steps::sequence(in_force).map(|step| step.line);
-    assert_eq!(shown(&script), lines);
-    assert_eq!(lines.len(), 6);
-    let serial = &in_force.hsm_keys[0].hsm;
-    assert!(lines[2].contains(serial.as_str()), "{lines:#?}");
-    let text = script.to_text();
-    assert_has_fingerprint(&text, in_force.hash().as_bytes());
-
-    // A holder in a manifest has the fingerprint that they wrote down when they generated their key.
-    let [as_holder, _] =
-        holder::key_fingerprint::ClaimedKeyOwner::roles_of(fixture.old.holders[0].public());
-    let words = as_holder.fingerprint();
-    assert!(text.contains(&words), "{text}");
-}
-
-#[test]
-fn the_script_of_the_admin_set_has_the_lines_of_the_command_and_every_new_holder() {
-    let fixture = ReshareFixture::new((2, 3), (2, 3));
-    let mut in_force = fixture.old.chain.current().clone();
-    let mut plan = plan_with("east", [Some((2, &["ann", "bea", "cleo"])), None]);
-    plan.authority = in_force.authority.clone();
-    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, CeremonyScriptError::NoSet(SetKind::Admin));
-    assert_eq!(refused.to_string(), "this D-TA has no admin set");
-    in_force.admin = Some(in_force.unlock.clone());
-    for (what, user_pin) in [
-        (AdminScriptKind::ResetPin, UserPinOutcome::Replaced),
-        (AdminScriptKind::Renew, UserPinOutcome::Unchanged),
+    let mut own_plan = plan("east");
+    own_plan.authority = in_force.authority.clone();
+    let mut with_admin = in_force.clone();
+    with_admin.admin = Some(in_force.unlock.clone());
+    for (checklist, message) in [
+        (Checklist::reshare(&init_plan, in_force), "authority differs"),
+        (
+            Checklist::reshare(&fixture.plan, other.old.chain.current()),
+            "is not the hash of the current manifest",
+        ),
+        (
+            Checklist::recovery(&init_plan, in_force),
+            "the plan has no `succeeds`",
+        ),
+        (
+            Checklist::recovery(&fixture.plan, in_force),
+            "the D-TA in the backup has no recovery quorum",
+        ),
+        (
+            Checklist::drill(SetKind::Domain, in_force),
+            "this D-TA has no recovery quorum",
+        ),
+        (
+            Checklist::pin_reset(&init_plan, in_force),
+            "belong to different D-TAs",
+        ),
+        (
+            Checklist::pin_reset(&own_plan, in_force),
+            "this D-TA has no admin set",
+        ),
+        (
+            Checklist::admin_renewal(&own_plan, &with_admin),
+            "no [admin] table",
+        ),
     ] {
-        let script = CeremonyScript::for_admin(what, &plan, &in_force).unwrap();
-        let next = plan.admin.as_ref().unwrap();
-        // Resetting the PIN after a lockout needs no approvers.
-        let approval = plan
-            .approval
-            .as_ref()
-            .filter(|_| what == AdminScriptKind::Renew);
-        let steps = admin::steps::sequence((next, approval), &in_force, user_pin);
-        let lines: Vec<_> = steps.into_iter().map(|step| step.line).collect();
-        assert_eq!(shown(&script), lines);
-        assert_eq!(lines.len(), admin::steps::count(1, next, approval));
-        let text = script.to_text();
-        assert!(text.contains("cleo has taken new admin share 3"), "{text}");
-    }
-    plan.admin = None;
-    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, CeremonyScriptError::NoAdminTable);
-    assert!(
-        refused.to_string().contains("no [admin] table"),
-        "{refused}"
-    );
-    plan.authority = "west".parse().unwrap();
-    let refused = CeremonyScript::for_admin(AdminScriptKind::Renew, &plan, &in_force).unwrap_err();
-    assert_eq!(refused, CeremonyScriptError::OtherAuthority);
-}
-
-#[test]
-fn a_drill_has_a_script_for_a_set_that_the_d_ta_has() {
-    let fixture = ReshareFixture::new((2, 3), (2, 3));
-    let in_force = fixture.old.chain.current();
-    let script = CeremonyScript::for_drill(SetKind::Unlock, in_force).unwrap();
-    let screens = shown(&script);
-    assert!(
-        screens.contains(&drill::OPENED_WITH_HSM.to_owned()),
-        "{screens:#?}"
-    );
-    for kind in [SetKind::Admin, SetKind::Domain] {
-        let refused = CeremonyScript::for_drill(kind, in_force).unwrap_err();
-        assert_eq!(refused, CeremonyScriptError::NoSet(kind));
+        let error = checklist.err().unwrap();
+        assert!(error.to_string().contains(message), "{message}: {error}");
     }
 }
