@@ -1,5 +1,6 @@
 //! What the guided commands share: running a step, showing what the doctor finds, and starting services.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use cli_support::{Instance, InstanceKind, ServerRole};
 use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
 use operator_protocol::armour::MAX_ARMOUR_LEN;
+use tempfile::NamedTempFile;
 
 use crate::doctor::{self, DoctorFinding, FindingLevel, GuidedResponse};
 
@@ -156,6 +158,14 @@ pub(crate) fn print_heading(number: usize, of: usize, title: &str) {
     let heading = format!("== {number} of {of}: {title}");
     step_log::record(&heading);
     terminal_io::print_line(&format!("\n{heading}"));
+}
+
+/// A file that only this user can change, for a step that must get the very text that a person has agreed to. The
+/// original may be in somebody else's directory.
+pub(crate) fn private_copy(text: &str) -> Result<NamedTempFile> {
+    let mut copy = NamedTempFile::new().map_err(failed)?;
+    copy.write_all(text.as_bytes()).map_err(failed)?;
+    Ok(copy)
 }
 
 /// Reads and parses an armoured request or answer.

@@ -16,12 +16,13 @@ use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{Config, LoginClusterStatus, VerifierStatus, call_verifier};
 use server_support::process::run_blocking;
+use tempfile::NamedTempFile;
 
 use super::answers::{self, ReceivedAnswer};
 use super::{new_keys, suspect_devices};
 use crate::backup;
 use crate::login_selector::LoginSelector;
-use crate::steps::{DtaSubprocess, print_heading};
+use crate::steps::{DtaSubprocess, print_heading, private_copy};
 
 /// What an answer says about a D-TA itself, and not about the login's keys there.
 const ENDPOINT_KEYS: [&str; 5] = [
@@ -158,8 +159,7 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
     moved.iter().try_for_each(|one| change.repin(one))?;
     if splits {
         print_heading(2, 4, "the key split");
-        let files = Vec::from_iter(new.iter().map(|one| &one.file));
-        change.split(&files, &leaving, threshold)?;
+        change.split(&new, &leaving, threshold)?;
     }
 
     if !splits && moved.is_empty() && in_force.is_none() && args.answers.is_empty() {
@@ -352,12 +352,21 @@ impl<'a> MembershipChange<'a> {
         })
     }
 
-    pub(super) fn split(&self, added: &[&PathBuf], leaving: &[String], threshold: u8) -> Result {
+    pub(super) fn split(
+        &self,
+        added: &[&ReceivedAnswer],
+        leaving: &[String],
+        threshold: u8,
+    ) -> Result {
+        let added = added
+            .iter()
+            .map(|one| private_copy(&one.answer.to_armour()));
+        let added = added.collect::<Result<Vec<_>>>()?;
         let before = std::fs::read(&self.config.customer).ok();
         let split = || {
             self.split_command("request split")?
                 .with("--threshold", [threshold.to_string()])
-                .with("--add", added)
+                .with("--add", added.iter().map(NamedTempFile::path))
                 .with("--remove", leaving)
                 .with("--server-share", [&self.config.server_share])
                 .run_or_wait()

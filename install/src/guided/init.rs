@@ -141,16 +141,16 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         args.copy.apply(&instance, InstanceKind::Dta)?;
 
         print_heading(2, 5, "the holders and the plan");
-        let mut approvals = Vec::new();
         if init.is_remote {
-            init.temporary().prepare(&init.planner())?;
+            let genesis = steps::private_copy(&init.temporary().prepare(&init.planner())?)?;
+            print_heading(3, 5, "the ceremony");
+            init.run_ceremony(genesis.path(), &[])?;
         } else {
-            approvals = init.planner().confirm_plan()?;
+            let approvals = init.planner().confirm_plan()?;
             init.ensure_flags_take_effect()?;
+            print_heading(3, 5, "the ceremony");
+            init.run_ceremony(&init.plan, &approvals)?;
         }
-
-        print_heading(3, 5, "the ceremony");
-        init.run_ceremony(&approvals)?;
     }
 
     if instance.etc(INIT_MARKER).exists() || args.plan.is_some() || args.out.is_some() {
@@ -426,7 +426,7 @@ impl<'a> GuidedInit<'a> {
         }
         handover.finish()?;
 
-        temporary.remove_files(&chain).map(|()| true)
+        temporary.remove_files(self.instance, &chain).map(|()| true)
     }
 
     fn ensure_flags_take_effect(&self) -> Result {
@@ -499,7 +499,7 @@ impl<'a> GuidedInit<'a> {
         Err(conflict(format!("{} already exists", file.display())).remedy_is(remedy))
     }
 
-    fn run_ceremony(&self, approvals: &[PathBuf]) -> Result {
+    fn run_ceremony(&self, plan: &Path, approvals: &[PathBuf]) -> Result {
         // The questions may have been open for long.
         self.ensure_no_foreign_records()?;
 
@@ -526,7 +526,7 @@ impl<'a> GuidedInit<'a> {
             (keys, passphrases) = (vec![key], vec![passphrase]);
         }
         let ceremony = DtaSubprocess::new("ceremony run")?
-            .arg(self.genesis_plan())
+            .arg(plan)
             .with(
                 "--state-dir",
                 [self.instance.default_state_dir(InstanceKind::Dta)],
@@ -727,12 +727,16 @@ mod tests {
         let args = machine.args("east --out ~/out");
         let init = GuidedInit::new(&instance, &args).unwrap();
         let share = machine.write("out/east-alice.share", "");
-        machine.assert_refuses("check who created it", || init.run_ceremony(&[]));
+        machine.assert_refuses("check who created it", || {
+            init.run_ceremony(&init.plan, &[])
+        });
 
         std::fs::remove_file(share).unwrap();
         let lock = File::create(instance.etc(INIT_MARKER)).unwrap();
         lock.lock().unwrap();
-        machine.assert_refuses("under way in another process", || init.run_ceremony(&[]));
+        machine.assert_refuses("under way in another process", || {
+            init.run_ceremony(&init.plan, &[])
+        });
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! The authority refuses customers until then, so nothing here is trusted. The files are in the ceremony's directory,
 //! which no backup includes. The temporary plan stays as a record. The temporary share is removed last.
+//!
+//! That directory may belong to an operator without root, so the plan that root has agreed to is kept in the instance's
+//! directory. The temporary holder consents to no other.
 
 use std::path::{Path, PathBuf};
 
@@ -10,18 +13,19 @@ use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::text::MAX_FILE_LEN;
 use ceremony::change::reshare::Handover;
-use ceremony::cli::plan_file::{PlanFile, read_public_files};
+use ceremony::cli::plan_file::PlanFile;
 use ceremony::keys::dev_key;
+use cli_support::Instance;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::entries;
 use cli_support::terminal_io::{self, print_wrapped};
-use operator_protocol::plan::PlanTemplateInput;
 use operator_protocol::plan::template::template;
+use operator_protocol::plan::{CeremonyPlan, PlanTemplateInput};
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
 use super::plan::CeremonyPlanner;
-use crate::steps::DtaSubprocess;
+use crate::steps::{DtaSubprocess, private_copy};
 use crate::unlock::{ScriptedHolderKey, find_share_file};
 
 /// The files of the temporary holder.
@@ -56,56 +60,30 @@ impl TemporaryHolder<'_> {
         self.draft().exists() || self.plan().exists()
     }
 
-    /// Shows the plan of the real people, asks whether to go on, and prepares the genesis.
-    pub(super) fn prepare(&self, planner: &CeremonyPlanner<'_>) -> Result {
-        let shown = planner.file.display();
+    /// Has the operator agree to the plan of the real people, and prepares the genesis. Returns the genesis plan.
+    pub(super) fn prepare(&self, planner: &CeremonyPlanner<'_>) -> Result<String> {
         files::create_directories(self.out)?;
-        planner.write_unless_exists()?;
-
-        let plan = PlanFile::read(planner.file)?.plan(false)?;
-        if plan.admin.is_some() {
-            return Err(usage(format!(
-                "{shown} has an admin set, whose holders must be present"
-            ))
-            .remedy_is("remove the table [admin] from it, or omit --remote-holders"));
-        }
-
-        terminal_io::mirror_until_prompt(!planner.yes);
-        DtaSubprocess::new("ceremony check")?
-            .arg(planner.file)
-            .run()?;
-        print_wrapped(
-            "",
-            "A temporary holder initialises the D-TA now. These people then get a plan with which they take it over, \
-             and it refuses customers until they have. So do not send them the plan above.",
-        );
-        let declined = format!(
-            "run the same command to be asked again; for other people, remove {shown} first"
-        );
-        confirm(planner.yes, Question::Initialise, &declined)?;
+        let plan = agree_to_plan(planner)?;
 
         // No D-TA exists yet, so the files of an earlier attempt open nothing.
         self.remove_key()?;
         let (_, passphrase) = self.key();
         let text = format!("{}\n", dev_key::PASSPHRASE);
         files::create(&passphrase, text.as_bytes(), FileVisibility::Secret)?;
-        dev_key::create(self.out, temporary_holder::NAME)?;
+        let holder = dev_key::create(self.out, temporary_holder::NAME)?;
 
         let genesis = template(PlanTemplateInput {
             authority: &plan.authority,
             m: 1,
-            holders: &read_public_files(&[self.file("holder.pub")])?,
+            holders: &[holder],
             admin: None,
             domain: None,
             approvers: &[],
             token: &plan.token,
         });
         let genesis = genesis.map_err(failed)?;
-        Ok(files::replace(
-            &self.plan(),
-            genesis.as_bytes(),
-            FileVisibility::Public,
-        )?)
+        files::replace(&self.plan(), genesis.as_bytes(), FileVisibility::Public)?;
+        Ok(genesis)
     }
 
     /// Refuses to go on in a directory that lacks the temporary key.
@@ -132,17 +110,19 @@ impl TemporaryHolder<'_> {
         planner: &CeremonyPlanner<'_>,
     ) -> Result {
         let plan = Handover::plan_file(chain);
-        if !plan.exists() {
-            // After `dta reshare --cancel`, this asks for the people again.
-            planner.write_unless_exists()?;
-            handover.write_plan(&files::read_text(planner.file, MAX_FILE_LEN)?)?;
-        }
-        remove(&self.draft())?;
-        CeremonyPlanner {
+        let of_handover = CeremonyPlanner {
             file: &plan,
             ..*planner
+        };
+
+        // `dta reshare --cancel` has withdrawn the agreement, or a release that kept none has begun the handover.
+        let agreed = Handover::agreed_plan_file(planner.instance);
+        if !agreed.try_exists().map_err(failed)? {
+            agree_to_plan(if plan.exists() { &of_handover } else { planner })?;
         }
-        .ensure_flags_match_plan(
+        let agreed = handover.write_plan(&files::read_text(&agreed, MAX_FILE_LEN)?)?;
+        remove(&self.draft())?;
+        of_handover.ensure_flags_match_plan(
             "omit that flag. To name other people, first run `dta reshare --cancel`",
         )?;
 
@@ -154,11 +134,12 @@ impl TemporaryHolder<'_> {
             ))
             .remedy_is("put it back, or remove the D-TA with `dta remove`, and begin again")
         })?;
-        handover.advance(&key, &passphrase, &share)
+        handover.advance(&agreed, &key, &passphrase, &share)
     }
 
     /// Removes the share and the key, which the handover has made void.
-    pub(super) fn remove_files(&self, chain: &ManifestChain) -> Result {
+    pub(super) fn remove_files(&self, instance: &Instance, chain: &ManifestChain) -> Result {
+        remove(&Handover::agreed_plan_file(instance))?;
         self.remove_key()?;
         self.share(chain)?.as_deref().map_or(Ok(()), remove)
     }
@@ -179,6 +160,40 @@ impl TemporaryHolder<'_> {
         .iter()
         .try_for_each(|extension| remove(&self.file(extension)))
     }
+}
+
+/// Writes the plan of the real people unless it exists, shows it, asks, and keeps the text that was shown.
+fn agree_to_plan(planner: &CeremonyPlanner<'_>) -> Result<CeremonyPlan> {
+    let shown = planner.file.display();
+    planner.write_unless_exists()?;
+    let file = PlanFile::read(planner.file)?;
+    let plan = file.plan(false)?;
+    if plan.admin.is_some() {
+        return Err(usage(format!(
+            "{shown} has an admin set, whose holders must be present"
+        ))
+        .remedy_is("remove the table [admin] from it, or omit --remote-holders"));
+    }
+
+    terminal_io::mirror_until_prompt(!planner.yes);
+    let copy = private_copy(&file.text)?;
+    DtaSubprocess::new("ceremony check")?
+        .arg(copy.path())
+        .run()?;
+    if plan.succeeds.is_none() {
+        print_wrapped(
+            "",
+            "A temporary holder initialises the D-TA. These people then get a plan with which they take it over, and \
+             it refuses customers until they have. So do not send them the plan above.",
+        );
+    }
+    let declined =
+        format!("run the same command to be asked again; for other people, remove {shown} first");
+    confirm(planner.yes, Question::Initialise, &declined)?;
+
+    let agreed = Handover::agreed_plan_file(planner.instance);
+    files::replace(&agreed, file.text.as_bytes(), FileVisibility::Public)?;
+    Ok(plan)
 }
 
 fn remove(file: &Path) -> Result {

@@ -1,7 +1,7 @@
 //! `dta restore`: from any backup to a running D-TA or login.
 //!
 //! The command examines the backup before it writes anything. From the operator's consent to the end, the file
-//! `restoring` in the instance's directory names the backup, so that the same command can resume. `progress` finds how
+//! `restoring` in the instance's directory has the backup's name and hash, so that the same command can resume. `progress` finds how
 //! far the restore has come.
 //!
 //! This file has the steps that both kinds of instance share. `dta` and `login` put them in order.
@@ -25,10 +25,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::time::unix_seconds;
+use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
@@ -55,6 +55,8 @@ pub(crate) const COPY_IN_PROGRESS_FILE: &str = ".arriving";
 /// The name that `copy-backup` gets below another root, so that a practice restore never writes to the real off-site
 /// backup.
 const DISABLED_COPY_PROGRAM: &str = "copy-backup.disabled";
+/// In the file `restoring`, this comes between the backup's name and the hash of what the operator has reviewed.
+const BEFORE_HASH: &str = "\nsha256 ";
 /// The file `restoring` ends with this line if the instance's configuration was there before the restore.
 const WAS_SET_UP: &str = "\nwas set up";
 
@@ -90,6 +92,8 @@ struct InstanceRestore<'a> {
     source: BackupSource,
     /// The backed-up configuration, which has no files if the backup is only a state.
     configuration: ConfigBackup,
+    /// The hash of that configuration, which has the hash of the state.
+    hash: Hash,
     instance: Instance,
     /// Whether `--root` names another directory than the backup's. What lies outside it may then belong to the live
     /// instance.
@@ -104,6 +108,7 @@ impl<'a> InstanceRestore<'a> {
         source: BackupSource,
         mut configuration: ConfigBackup,
     ) -> Result<Self> {
+        let hash = base::sha256(&serde_json::to_vec(&configuration).map_err(failed)?);
         configuration.exclude_other_services(&args.instance.root);
         let name = &configuration.name;
         if args
@@ -155,6 +160,7 @@ impl<'a> InstanceRestore<'a> {
             args,
             source,
             configuration,
+            hash,
             instance,
             is_below_another_root,
             rewrites,
@@ -246,8 +252,17 @@ impl<'a> InstanceRestore<'a> {
 
     /// The name of the backup with which an earlier run has begun.
     fn backup_in_progress(&self) -> Option<String> {
+        self.read_marker().map(|(name, _)| name)
+    }
+
+    /// The name and the hash of the backup that the operator has agreed to. Release 0.10.0 recorded no hash.
+    fn read_marker(&self) -> Option<(String, Option<String>)> {
         let marker = fs::read_to_string(self.instance.etc(RESTORE_MARKER)).ok()?;
-        Some(marker.trim_end_matches(WAS_SET_UP).to_owned())
+        let marker = marker.trim_end_matches(WAS_SET_UP);
+        Some(match marker.rsplit_once(BEFORE_HASH) {
+            Some((name, hash)) => (name.to_owned(), Some(hash.to_owned())),
+            None => (marker.to_owned(), None),
+        })
     }
 
     /// Whether the instance's configuration is the machine's own, and does not come from a restore.
@@ -261,13 +276,17 @@ impl<'a> InstanceRestore<'a> {
     /// Whether an earlier run has begun this restore. Until the state is restored, the operator may choose another
     /// backup.
     fn is_resuming(&self, is_state_restored: bool) -> Result<bool> {
-        let Some(begun) = self.backup_in_progress() else {
+        let Some((begun, hash)) = self.read_marker() else {
             return Ok(false);
         };
 
-        let is_same = begun == self.source.name();
-        if is_same || !is_state_restored {
-            return Ok(is_same);
+        let is_same_name = begun == self.source.name();
+        if !is_state_restored {
+            // Whoever can write to the folder could have put other settings, or another state, under that name.
+            return Ok(is_same_name && hash == Some(self.hash.to_string()));
+        }
+        if is_same_name {
+            return Ok(true);
         }
 
         // The timer may have added a newer backup to the folder.
@@ -325,9 +344,10 @@ impl<'a> InstanceRestore<'a> {
 
     /// Whether an earlier attempt has laid out the files of another backup.
     fn is_second_attempt(&self) -> bool {
-        self.backup_in_progress()
-            .is_some_and(|begun| begun != self.source.name())
-            && !self.was_set_up()
+        let is_other = self.read_marker().is_some_and(|(name, hash)| {
+            name != self.source.name() || hash.is_some_and(|hash| hash != self.hash.to_string())
+        });
+        is_other && !self.was_set_up()
     }
 
     /// An off-site backup may lack keys that this machine's own folder has. Refuses one whose stamp shows that, and
@@ -416,7 +436,12 @@ impl<'a> InstanceRestore<'a> {
     /// Marks the restore as under way.
     fn begin(&self) -> Result {
         let _lock = self.backup_in_progress().map(|_| self.lock()).transpose()?;
-        let marker = self.source.name() + if self.was_set_up() { WAS_SET_UP } else { "" };
+        let was_set_up = if self.was_set_up() { WAS_SET_UP } else { "" };
+        let marker = format!(
+            "{}{BEFORE_HASH}{}{was_set_up}",
+            self.source.name(),
+            self.hash
+        );
         if let Some(aside) = steps::move_aside(&self.instance, self.displaced_files())? {
             print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
         }

@@ -3,12 +3,14 @@
 
 use std::sync::atomic::Ordering;
 
+use cli_support::confirmation::Question;
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::session::SessionRequest;
 use server_support::config;
 
 use super::*;
+use crate::common::consent::assert_unanswered;
 use crate::common::fingerprints::{entry_for, fingerprint_flags};
 use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, SavedAnswerFiles};
 use crate::common::pty::{Pty, PtyOptions};
@@ -523,16 +525,56 @@ fn a_plan_with_an_admin_set_is_not_for_remote_holders() {
 }
 
 #[test]
-fn a_handover_that_the_authority_would_refuse_gets_no_plan() {
+fn the_temporary_holder_consents_only_to_the_plan_that_was_agreed_to() {
     let world = TestDeployment::new();
-    let (east, _) = begin(&world, "--holder-pub ../home/ann.holder.pub");
-    east.sh(r#"sed -i 's/^authority = .*/authority = "west"/' east-ceremony/draft.toml"#)
-        .ok();
+    let (east, _) = begin(&world, TWO_HOLDERS);
+    let lower_m = |file: &str| {
+        east.sh(&format!(
+            "grep -q '^m *= 2' {file}; sed -i 's/^m *= 2/m = 1/' {file}"
+        ))
+        .ok()
+    };
+    let assert_plan_has_m = |m: u8| east.sh(&format!("grep '^m *= {m}' {PLAN}")).ok();
 
+    // Whoever owns the directory changes the draft, and then the plan, between root's runs.
+    lower_m("east-ceremony/draft.toml");
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    assert_plan_has_m(2);
+    lower_m(PLAN);
+    east.sh(&format!(
+        "dta ceremony reshare --abort; dta ceremony reshare {PLAN} --open; cp {PLAN} changed"
+    ))
+    .ok();
+    assert_output_contains(
+        east.sh(INIT).failed(4),
+        "is not the plan that you agreed to",
+    );
+    east.sh(&format!("dta ceremony reshare --abort; rm {PLAN}"))
+        .ok();
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    assert_plan_has_m(2);
+
+    // Release 0.10.0 kept no agreed plan, so the plan of a handover that it has begun needs a new answer.
+    east.sh(&format!(
+        "dta ceremony reshare --abort; rm etc/dta/east/handover.plan; mv changed {PLAN}"
+    ))
+    .ok();
+    assert_unanswered(&east.sh("dta init east --root ."), Question::Initialise);
+    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    assert_plan_has_m(1);
+
+    // A plan that the authority refuses is not written for the people, and can be withdrawn.
+    east.sh(&format!(
+        r#"sed '/^succeeds/d; s/^authority *=.*/authority = "west"/' {PLAN} >east-ceremony/draft.toml
+           dta reshare --cancel --root ."#
+    ))
+    .ok();
     let refused = east.sh(INIT);
     assert_ne!(refused.code, 0);
     assert_output_contains(refused.stderr, "authority differs");
     assert!(!east.root.join(PLAN).exists());
+    east.sh("dta reshare --cancel --root .; test ! -e etc/dta/east/handover.plan")
+        .ok();
 }
 
 #[test]

@@ -6,7 +6,10 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
+use cli_support::confirmation::Question;
+
 use super::*;
+use crate::common::consent::assert_unanswered;
 use crate::common::pty::{Pty, PtyOptions};
 
 /// An empty machine to which a trial's HSM is connected, and the command that restores the D-TA there.
@@ -783,6 +786,16 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
     east.sh(&restore.replace("../east-kept/folder", "../older"))
         .failed(1);
     assert_eq!(east.findings("ceremony"), "");
+
+    // The agreement holds for the bytes that were shown, and not for whatever has their name later.
+    let resume = restore
+        .replace("../east-kept/folder", "../older")
+        .replace("--yes", "");
+    east.sh(&resume).failed(1);
+    east.sh("sed -i 's/monitor_listen/monitor_listen /' ../older/*.config")
+        .ok();
+    assert_unanswered(&east.sh(&resume), Question::Restore);
+
     east.sh("cp -aT away var/lib/dta-hsm").ok();
     let elsewhere = format!("{restore} --backup $(ls ../older/*.backup)");
     assert_output_contains(east.sh(&elsewhere).failed(2), "is not a backup in");

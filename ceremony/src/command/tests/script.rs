@@ -201,7 +201,10 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     let mut with_admin = in_force.clone();
     with_admin.admin = Some(in_force.unlock.clone());
     for (checklist, message) in [
-        (Checklist::reshare(&init_plan, in_force), "authority differs"),
+        (
+            Checklist::reshare(&init_plan, in_force),
+            "authority differs",
+        ),
         (
             Checklist::reshare(&fixture.plan, other.old.chain.current()),
             "is not the hash of the current manifest",

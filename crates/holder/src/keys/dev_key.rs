@@ -6,6 +6,8 @@
 
 use std::path::Path;
 
+use operator_protocol::holder::HolderPublicKeys;
+
 use super::key_file::CHEAP_WORK_FACTOR;
 use super::{HolderSecrets, HolderSecretsError, Passphrase};
 
@@ -13,11 +15,11 @@ use super::{HolderSecrets, HolderSecretsError, Passphrase};
 pub const PASSPHRASE: &str = "no place for real keys";
 
 /// Generates a key, and writes `NAME.holder` and `NAME.holder.pub` into `dir`.
-pub fn create(dir: &Path, name: &'static str) -> Result<(), HolderSecretsError> {
+pub fn create(dir: &Path, name: &'static str) -> Result<HolderPublicKeys, HolderSecretsError> {
     let name = name.parse().expect("the name is valid");
     let passphrase = Passphrase::existing(PASSPHRASE.to_owned()).expect("it is not empty");
 
     let key = HolderSecrets::generate(&name)?;
     key.write_with(dir, &passphrase, CHEAP_WORK_FACTOR)?;
-    Ok(())
+    Ok(key.public().clone())
 }

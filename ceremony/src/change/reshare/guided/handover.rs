@@ -1,15 +1,19 @@
 //! The guided reshare with which `dta init` hands a new D-TA over from its temporary holder to the real ones.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base::Result;
+use base::error::{failed, refused};
 use base::files::{self, FileVisibility};
+use cli_support::Instance;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use holder::HolderAgreement;
+use holder::plan_approval::is_same_but_for_formatting;
 use holder::reshare::{ProposedReshare, review_proposal, verify_reshare_session};
 use holder::session::HolderCheckpointFile;
-use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::plan::{CeremonyPlan, parse_plan};
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
@@ -21,6 +25,7 @@ use crate::change::off_site_backup::OffSiteArgs;
 use crate::change::reshare::command::{ReshareArgs, ReshareHolderArgs};
 use crate::change::reshare::submit;
 use crate::cli::backup::DRILL_NEXT;
+use crate::cli::plan_file::PlanFile;
 use crate::keys::sharefile;
 use crate::terminal::screens;
 
@@ -45,27 +50,47 @@ impl Handover<'_> {
         ReshareFiles::for_next_epoch(chain).plan
     }
 
-    /// Turns the plan of an initial key ceremony into that of the handover.
-    pub fn write_plan(&self, text: &str) -> Result {
-        let reshare = self.reshare()?;
-        let text = format!(
-            "# The manifest of the temporary holder, whom the people of this plan replace.\nsucceeds = \"{}\"\n\n{text}",
-            reshare.chain.current().hash()
-        );
-        reshare.check_with_authority(&text)?;
-        Ok(files::create(
-            &reshare.files.plan,
-            text.as_bytes(),
-            FileVisibility::Public,
-        )?)
+    /// Where the plan that root has agreed to is kept, until the handover is over or cancelled.
+    #[must_use]
+    pub fn agreed_plan_file(instance: &Instance) -> PathBuf {
+        instance.etc("handover.plan")
     }
 
-    /// Takes the approvals and answers that have arrived, and commits if nobody is missing. The files are the temporary
-    /// holder's.
-    pub fn advance(&self, key: &Path, passphrase: &Path, share: &Path) -> Result {
+    /// Turns the `agreed` plan into that of the handover, and writes it for the people unless it exists. Returns its text.
+    pub fn write_plan(&self, agreed: &str) -> Result<String> {
+        let reshare = self.reshare()?;
+        let text = match parse_plan(agreed).is_ok_and(|plan| plan.succeeds.is_some()) {
+            true => agreed.to_owned(),
+            false => format!(
+                "# The manifest of the temporary holder, whom the people of this plan replace.\nsucceeds = \"{}\"\n\n{agreed}",
+                reshare.chain.current().hash()
+            ),
+        };
+
+        let file = &reshare.files.plan;
+        if file.exists() {
+            reshare.ensure_agreed(&PlanFile::read(file)?.text, &text)?;
+        } else {
+            reshare.check_with_authority(&text).map_err(|error| {
+                error.remedy_is(format!(
+                    "run `{} --cancel`, and begin again with a corrected plan",
+                    reshare.command
+                ))
+            })?;
+            files::create(file, text.as_bytes(), FileVisibility::Public)?;
+        }
+        Ok(text)
+    }
+
+    /// Takes the approvals and answers that have arrived, and commits if nobody is missing. `agreed` is the text from
+    /// [`Self::write_plan`], and the files are the temporary holder's.
+    pub fn advance(&self, agreed: &str, key: &Path, passphrase: &Path, share: &Path) -> Result {
         let _lock = workspace::lock()?;
         let reshare = self.reshare()?;
         let (plan, mut open) = reshare.collect_answers()?;
+
+        // The file may have changed since it was compared. The authority's copy is the one that is signed and committed.
+        reshare.ensure_agreed(&open.request.plan, agreed)?;
         if open.progress.consented.is_empty() {
             consent(&reshare.steps.socket, &plan, &open, key, passphrase, share)?;
             open = reshare.refresh(&open)?;
@@ -161,6 +186,39 @@ impl Handover<'_> {
             // `dta init` makes the backup.
             back_up: || {},
         })
+    }
+}
+
+impl GuidedReshare {
+    fn ensure_agreed(&self, text: &str, agreed: &str) -> Result {
+        if is_same_but_for_formatting(text, agreed) {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is not the plan that you agreed to, so nothing was signed",
+            self.files.plan.display()
+        );
+        Err(self.with_way_out(
+            refused(message),
+            "find out who changed it. Then remove it, so that the next run writes the agreed plan again",
+        ))
+    }
+
+    /// Forgets the agreed plan of a handover, so that `dta init` asks again. Returns whether there was one.
+    pub(super) fn withdraw_agreement(&self) -> Result<bool> {
+        let instance = self.steps.socket.instance()?;
+        let Some(instance) = instance.filter(|_| temporary_holder::is_in(self.chain.current()))
+        else {
+            return Ok(false);
+        };
+
+        let file = Handover::agreed_plan_file(&instance);
+        match std::fs::remove_file(&file) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(failed(format!("cannot remove {}: {error}", file.display()))
+                .remedy_is("run this command as root, who has agreed to that plan")),
+        }
     }
 }
 

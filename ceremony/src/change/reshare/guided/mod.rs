@@ -428,6 +428,8 @@ impl GuidedReshare {
     }
 
     fn cancel(&self) -> Result {
+        let was_agreed = self.withdraw_agreement()?;
+
         // Holders destroy their new shares on our word. So the authority is asked even if it is sealed, because it refuses
         // while a failed commit may still take effect.
         let socket = &self.steps.socket;
@@ -456,7 +458,7 @@ impl GuidedReshare {
         let request = self.files.read_request().ok().flatten();
         self.files.remove_request()?;
         let plan = self.files.set_plan_aside()?;
-        if !was_open && plan.is_none() {
+        if !was_open && !was_agreed && plan.is_none() {
             return Err(
                 conflict("no reshare is in progress, so nothing was cancelled")
                     .remedy_is("`dta status` shows the current holders"),
