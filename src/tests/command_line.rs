@@ -339,6 +339,7 @@ fn an_argument_that_the_mode_would_ignore_is_a_usage_error() {
         ("setup login --join first", "--single-dta"),
         ("certificate install --self-signed", "--tls-key Cargo.toml"),
         ("restore folder --check", "--replace"),
+        ("restore folder --check", "--take-over-hsm"),
         ("restore folder --check --new-hsm", "--plan p"),
         ("login change --from first", "--stolen"),
         ("user import users.csv --dry-run", "--next-within 2"),

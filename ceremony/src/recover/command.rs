@@ -80,8 +80,8 @@ pub struct RecoverArgs {
     #[arg(long = "share-pin", value_name = "SHARE=FILE", requires = "shares")]
     share_pins: Vec<String>,
     /// Do not ask for confirmation before claiming a token that an earlier recovery used.
-    #[arg(long)]
-    yes: bool,
+    #[arg(long, alias = "yes")]
+    take_over_hsm: bool,
     #[command(flatten)]
     deal: ShareDealingArgs,
 }
@@ -119,7 +119,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
              previously recovered machine.",
         );
         confirm(
-            args.yes,
+            args.take_over_hsm,
             Question::TakeOverHsm,
             "name another token in the plan, or restore that machine's own backup without --new-hsm",
         )?;

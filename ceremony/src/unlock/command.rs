@@ -53,7 +53,7 @@ pub struct UnlockArgs {
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// Do not ask for confirmation before a restored machine claims the HSM.
-    #[arg(long)]
+    #[arg(long = "take-over-hsm", alias = "yes")]
     yes: bool,
     /// Skip the confirmation and the warning. Used by `dta restore`, which has already asked for confirmation.
     #[arg(long, hide = true)]

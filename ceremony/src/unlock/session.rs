@@ -47,7 +47,7 @@ pub struct SessionOpenArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     /// Do not ask for confirmation before a restored machine claims the HSM.
-    #[arg(long)]
+    #[arg(long = "take-over-hsm", alias = "yes")]
     yes: bool,
     #[command(flatten)]
     socket: OperatorSocketArgs,

@@ -128,6 +128,7 @@ impl Question {
             Self::DeclareHsmGone => "--yes SERIAL",
             Self::RemoveInstance => "--yes with the instance's name",
             Self::DrillOwnCopy => "--own-copy",
+            Self::TakeOverHsm => "--take-over-hsm",
             Self::GrantHsmAccess => "--hsm-group or --hsm-writable as shown above",
             _ => "--yes",
         }

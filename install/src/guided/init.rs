@@ -89,6 +89,9 @@ pub struct GuidedInitArgs {
     /// Carry out the plan without asking.
     #[arg(long)]
     yes: bool,
+    /// Do not ask for confirmation before a restored machine claims the HSM.
+    #[arg(long)]
+    take_over_hsm: bool,
     /// Show every step. Without this flag, a run at a terminal records the steps in NAME-init.log instead.
     #[arg(long)]
     verbose: bool,
@@ -397,7 +400,7 @@ impl<'a> GuidedInit<'a> {
             // The temporary holder is the operator, who needs no warning of a restore.
             new_log: is_temporary.then(|| chain.authority_id()),
         };
-        confirm_hsm_takeover(&self.socket.status()?, self.args.yes)?;
+        confirm_hsm_takeover(&self.socket.status()?, self.args.take_over_hsm)?;
         unlock.run()?;
 
         // The temporary share stays until the handover's last step.

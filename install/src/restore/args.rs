@@ -31,12 +31,12 @@ pub struct RestoreArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: PathBuf,
     /// Only check that the backup can be restored. This changes nothing. For a D-TA, it asks the HSM for the seal key.
-    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "LibraryAccess", "remote_holders", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
+    #[arg(long, conflicts_with_all = ["yes", "take_over_hsm", "CertificateArgs", "TokenArgs", "LibraryAccess", "remote_holders", "holder_keys", "shares", "replace", "log_is_lost", "checkpoint", "holders", "m", "approvers", "approvals", "plan"])]
     pub(super) check: bool,
     /// One of the folder's nightly-* files [default: the newest].
     #[arg(long, value_name = "FILE")]
     pub(super) backup: Option<PathBuf>,
-    /// Restore without asking.
+    /// Restore without asking. A D-TA also needs --take-over-hsm.
     #[arg(long)]
     pub(super) yes: bool,
     #[command(flatten)]
@@ -58,6 +58,9 @@ pub(super) struct DtaRestoreArgs {
     /// Replace the existing state even if it is still usable. A copy of that state is kept.
     #[arg(long)]
     pub(super) replace: bool,
+    /// Confirm that this D-TA's other machines are permanently shut down. The unlock takes the HSM from them.
+    #[arg(long)]
+    pub(super) take_over_hsm: bool,
     /// The directory on another disk for the last checkpoint [default: as before].
     #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
     pub(super) anchor_dir: Option<PathBuf>,

@@ -260,7 +260,7 @@ impl<'a> DtaRestore<'a> {
         restore.start(&roles, || self.socket.status().is_ok())?;
 
         print_heading(5, 5, "the unlock");
-        confirm_hsm_takeover(&self.socket.status()?, restore.args.yes)?;
+        confirm_hsm_takeover(&self.socket.status()?, flags.take_over_hsm)?;
         self.print_way_for_remote_holders();
         let unlock = GuidedUnlock {
             instance,

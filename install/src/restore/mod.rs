@@ -38,6 +38,7 @@ use cli_support::{
 };
 use server_support::backup_stamps::BackupStampFile;
 use tempfile::TempDir;
+use zeroize::Zeroizing;
 
 pub use self::args::RestoreArgs;
 use self::args::ensure_no_flags;
@@ -108,7 +109,8 @@ impl<'a> InstanceRestore<'a> {
         source: BackupSource,
         mut configuration: ConfigBackup,
     ) -> Result<Self> {
-        let hash = base::sha256(&serde_json::to_vec(&configuration).map_err(failed)?);
+        let json = Zeroizing::new(serde_json::to_vec(&configuration).map_err(failed)?);
+        let hash = base::sha256(&json);
         configuration.exclude_other_services(&args.instance.root);
         let name = &configuration.name;
         if args

@@ -93,13 +93,14 @@ impl DtaRestore<'_> {
             log => log.map(Path::to_owned),
         };
 
-        let subcommand = if pins.is_empty() {
-            "ceremony recover --without-pins"
-        } else {
-            "ceremony recover"
-        };
-        let yes = if self.restore.args.yes { " --yes" } else { "" };
-        Ok(DtaSubprocess::new(&format!("{subcommand}{yes}"))?
+        let mut subcommand = "ceremony recover".to_owned();
+        if pins.is_empty() {
+            subcommand += " --without-pins";
+        }
+        if self.flags.take_over_hsm {
+            subcommand += " --take-over-hsm";
+        }
+        Ok(DtaSubprocess::new(&subcommand)?
             .arg(self.plan_file())
             .with("--out", [self.records_dir()])
             .with("--approval", approvals)

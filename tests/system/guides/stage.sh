@@ -89,7 +89,7 @@ dta() {
   local typed=() argument
   case "$1 ${2:-} ${3:-}" in
     "setup "* | "backup east ") typed=(--root "$MACHINE") ;;
-    "restore "*) typed=(--root "$MACHINE" --yes "${room[@]}") ;;
+    "restore "*) typed=(--root "$MACHINE" --yes --take-over-hsm "${room[@]}") ;;
     # The tests' keys are cheap. Hans gets one at full strength, which a founding, a drill and a recovery open.
     "holder new hans") typed=(--passphrase-file passphrase); env -u DTA_TEST_CHEAP_KEYS dta "$@" "${typed[@]}"; return ;;
     "holder new "*) typed=(--passphrase-file passphrase) ;;

@@ -87,7 +87,7 @@ fn row(question: Question) -> Row {
             &[
                 "session open",
                 "unlock --share own.share EAST",
-                "restore ../east-kept/folder --share ../east-shares EAST",
+                "restore ../east-kept/folder --yes --share ../east-shares EAST",
             ],
         ),
         Question::RestoreDatabase => Row::Run {
@@ -99,7 +99,7 @@ fn row(question: Question) -> Row {
 
         Question::AcceptNewLog => run(
             RestoredDta,
-            "dta restore ../east-kept/folder --root . --yes --share ../east-shares EAST",
+            "dta restore ../east-kept/folder --root . --yes --take-over-hsm --share ../east-shares EAST",
             &["request accept-log --dta east --config ../acme/customer.toml"],
         ),
         Question::WipeKeysInUse => Row::InStory(include_str!("../groups/splits.rs")),
@@ -230,7 +230,7 @@ fn init_does_not_unlock_a_restored_d_ta_unasked() {
     spare.start();
 
     let init = format!(
-        "cp ../east-plan.toml .; dta init east --root . --out ../east-shares {}",
+        "cp ../east-plan.toml .; dta init east --root . --yes --out ../east-shares {}",
         spare.holder()
     );
     assert_unanswered(&spare.sh(&init), Question::TakeOverHsm);

@@ -88,7 +88,7 @@ fn all_fingerprints(east: &DeployedMachine) -> String {
 fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, String) {
     lost.lose();
     let mut east = world.machine("east2", "east");
-    let restore = "dta restore ../east-kept/folder --root . --yes --pin-file ../east-kept/pin \
+    let restore = "dta restore ../east-kept/folder --root . --yes --take-over-hsm --pin-file ../east-kept/pin \
         --tls-key ../east-kept/tls.key";
     east.sh("mkdir -p var/lib; cp -a ../east-kept/dta-hsm var/lib")
         .ok();
@@ -432,7 +432,8 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
         east.sh(&restore).failed(WAITING),
         "finish its first ceremony with `dta init east`",
     );
-    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
+    let init = format!("{INIT} --take-over-hsm");
+    assert_eq!(awaited(&east, &init), "holders [ann,ben]");
     assert_closed(&east);
 
     assert_output_contains(
@@ -528,19 +529,17 @@ fn a_plan_with_an_admin_set_is_not_for_remote_holders() {
 fn the_temporary_holder_consents_only_to_the_plan_that_was_agreed_to() {
     let world = TestDeployment::new();
     let (east, _) = begin(&world, TWO_HOLDERS);
-    let lower_m = |file: &str| {
+    let replace_ben = |file: &str| {
         east.sh(&format!(
-            "grep -q '^m *= 2' {file}; sed -i 's/^m *= 2/m = 1/' {file}"
+            r#"grep '"ben"' {file}; sed -i 's/"ben"/"eve"/' {file}"#
         ))
         .ok()
     };
-    let assert_plan_has_m = |m: u8| east.sh(&format!("grep '^m *= {m}' {PLAN}")).ok();
 
     // Whoever owns the directory changes the draft, and then the plan, between root's runs.
-    lower_m("east-ceremony/draft.toml");
+    replace_ben("east-ceremony/draft.toml");
     assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
-    assert_plan_has_m(2);
-    lower_m(PLAN);
+    replace_ben(PLAN);
     east.sh(&format!(
         "dta ceremony reshare --abort; dta ceremony reshare {PLAN} --open; cp {PLAN} changed"
     ))
@@ -552,7 +551,6 @@ fn the_temporary_holder_consents_only_to_the_plan_that_was_agreed_to() {
     east.sh(&format!("dta ceremony reshare --abort; rm {PLAN}"))
         .ok();
     assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
-    assert_plan_has_m(2);
 
     // Release 0.10.0 kept no agreed plan, so the plan of a handover that it has begun needs a new answer.
     east.sh(&format!(
@@ -560,8 +558,7 @@ fn the_temporary_holder_consents_only_to_the_plan_that_was_agreed_to() {
     ))
     .ok();
     assert_unanswered(&east.sh("dta init east --root ."), Question::Initialise);
-    assert_eq!(awaited(&east, INIT), "holders [ann,ben]");
-    assert_plan_has_m(1);
+    assert_eq!(awaited(&east, INIT), "holders [ann,eve]");
 
     // A plan that the authority refuses is not written for the people, and can be withdrawn.
     east.sh(&format!(

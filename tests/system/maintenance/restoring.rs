@@ -4,9 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process_group};
-
 use cli_support::confirmation::Question;
+use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::*;
 use crate::common::consent::assert_unanswered;
@@ -25,7 +24,7 @@ pub(super) fn replacement(
         ))
         .ok();
     let restore = format!(
-        "dta restore ../{name}-kept/folder --root . --yes --pin-file ../{name}-kept/pin --tls-key ../{name}-kept/tls.key \
+        "dta restore ../{name}-kept/folder --root . --yes --take-over-hsm --pin-file ../{name}-kept/pin --tls-key ../{name}-kept/tls.key \
          --share ../{name}-shares {}",
         machine.holder()
     );
@@ -559,7 +558,7 @@ fn a_damaged_state_is_replaced_from_any_kind_of_backup_and_the_log_goes_on() {
     fetch_shares(&east).ok();
     east.sh("dta backup --root .; dta backup --out ../single; mkdir ../of-0.4; cp ../single ../of-0.4/nightly-2026-01-01T000000.backup").ok();
     let flags = format!(
-        "--root . --yes --share ../east-shares {} --json",
+        "--root . --yes --take-over-hsm --share ../east-shares {} --json",
         east.holder()
     );
 
@@ -792,7 +791,7 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
         .replace("../east-kept/folder", "../older")
         .replace("--yes", "");
     east.sh(&resume).failed(1);
-    east.sh("sed -i 's/monitor_listen/monitor_listen /' ../older/*.config")
+    east.sh("sed -i 's/anchor_dir =/anchor_dir  =/' ../older/*.config")
         .ok();
     assert_unanswered(&east.sh(&resume), Question::Restore);
 
@@ -947,7 +946,7 @@ fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
     fetch_shares(&east).ok();
     east.sh("dta backup").ok();
     let restore = format!(
-        "dta restore --root . --yes --share ../east-shares {}",
+        "dta restore --root . --yes --take-over-hsm --share ../east-shares {}",
         east.holder()
     );
 

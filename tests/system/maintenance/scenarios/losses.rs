@@ -184,7 +184,7 @@ impl LossScenario {
             "--root ."
         };
         let command = format!(
-            "{command} {root} --yes --share ../sticks {}",
+            "{command} {root} --yes --take-over-hsm --share ../sticks {}",
             keys(&self.holders)
         );
 
