@@ -562,6 +562,7 @@ fn import(verifier_args: &VerifierArgs, args: &UserImportArgs) -> Result {
         force: args.force,
         dry_run: args.dry_run,
         spared: args.keep_going.then(|| std::mem::take(&mut list.spared)),
+        enables_nobody: list.has_ids_without_status,
     };
     let mut outcome: InvitationOutcome = call_verifier(&verifier_args.config()?, &request)?;
     outcome.changes.skipped.splice(..0, list.skipped.drain(..));

@@ -101,6 +101,18 @@ impl User {
         texts
     }
 
+    /// The fields beside the name that have a value, such as `full_name "Ann Abel"`.
+    pub(crate) fn describe_fields(&self) -> Vec<String> {
+        let fields = self.text_fields().into_iter().skip(1);
+        let mut texts = Vec::from_iter(
+            fields.filter_map(|(field, value)| Some(format!("{field} \"{}\"", escape(value?)))),
+        );
+        if !self.groups.is_empty() {
+            texts.push(format!("groups {}", quote_groups(&self.groups)));
+        }
+        texts
+    }
+
     fn text_fields(&self) -> [(&'static str, Option<&String>); 7] {
         [
             ("name", Some(&self.name)),

@@ -293,7 +293,7 @@ pub(crate) fn print_import(
     eprintln!(
         "{} added, {} changed, {} disabled; {} invited, {} of them by email",
         changes.added.len(),
-        changes.changed.len(),
+        changes.changed.len() + changes.enabled.len(),
         changes.disabled.len(),
         invitations.len(),
         invitations.len() - by_hand.len()

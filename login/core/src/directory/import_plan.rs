@@ -24,6 +24,9 @@ pub struct ImportList<'a> {
     /// With `--keep-going`: the names, addresses and ids of the entries that could not be read. Their users stay as they
     /// are, and so does the user of a person whom the import cannot place.
     pub spared: Option<&'a [UserUpdate]>,
+    /// Whether a user who had left stays disabled, although their stable id is listed again. A list without a status may
+    /// have the blocked accounts too.
+    pub enables_nobody: bool,
 }
 
 /// The names of the users that an import changed.
@@ -35,7 +38,7 @@ pub struct ImportChanges {
     pub disabled: Vec<String>,
     /// The users whom an earlier import had disabled, and who have returned with the same stable id.
     pub enabled: Vec<String>,
-    /// Listed, but disabled by an operator, whom an import does not overrule.
+    /// Listed, but disabled by an operator, whom an import does not overrule, or listed again without a status.
     pub still_disabled: Vec<String>,
     pub warnings: Vec<String>,
     /// Why each skipped entry was skipped.
@@ -170,7 +173,10 @@ impl LoginContext<'_> {
                 None => {
                     steps.push(ImportStep::Add(listed.clone()));
                     changes.added.push(new.name.clone());
-                    what.push("add and invite".to_owned());
+                    if with_details {
+                        what.push("add and invite".to_owned());
+                        what.extend(new.describe_fields());
+                    }
                 }
                 Some(old) => {
                     if keys.key(&person.name) != old.folded {
@@ -196,7 +202,7 @@ impl LoginContext<'_> {
                         ));
                     }
 
-                    if old.is_unlisted() {
+                    if old.is_unlisted() && !list.enables_nobody {
                         steps.push(ImportStep::Enable(old.id));
                         changes.enabled.push(new.name.clone());
                     } else if old.is_disabled() {

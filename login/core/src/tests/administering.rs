@@ -424,6 +424,7 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
             people,
             force,
             spared,
+            enables_nobody: false,
         })
     };
 

@@ -72,10 +72,12 @@ fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
         "would disable 1 of 1",
     );
     fixture.login().add_user(&list[0]).unwrap();
+    list[1].full_name = Some("Zdeněk \"Z\" Kříž".to_owned());
+    list[1].groups = Some(vec!["Účtárna".to_owned()]);
     let mut foretold = fixture.login().preview_import(of(&list)).unwrap();
     assert_eq!(
         std::mem::take(&mut foretold.details)[1],
-        "u001: add and invite"
+        r#"u001: add and invite, full_name "Zdeněk \"Z\" Kříž", groups "Účtárna""#
     );
     let (changes, invitations) = import(&fixture, &list).unwrap();
     assert_eq!(format!("{changes:?}"), format!("{foretold:?}"));
@@ -163,7 +165,34 @@ fn load(fixture: &LoginFixture, list: &str) -> Result<ImportChanges> {
         roster::RosterOptions::default(),
     )
     .unwrap();
-    import(fixture, &roster.people).map(|(changes, _)| changes)
+    let list = ImportList {
+        enables_nobody: roster.has_ids_without_status,
+        ..of(&roster.people)
+    };
+    import_list(fixture, list).map(|(changes, _)| changes)
+}
+
+#[test]
+fn only_a_list_with_a_status_enables_a_leaver_again() {
+    let fixture = LoginFixture::new();
+    let phone = fixture.enrol(&fixture.invite("ben"));
+    load(&fixture, "name,stable_id,enabled ann,1,y ben,2,y").unwrap();
+    load(&fixture, "name,stable_id,enabled ann,1,y ben,2,n").unwrap();
+
+    for silent in [
+        "name,stable_id ann,1 ben,2",
+        "name,stable_id,status ann,1,full-time ben,2,part-time",
+    ] {
+        assert_eq!(load(&fixture, silent).unwrap().still_disabled, ["ben"]);
+        assert_refusal(
+            fixture.type_pin(&phone, RIGHT_PIN, SIGN_IN),
+            LoginRefusal::Disabled,
+        );
+    }
+
+    let changes = load(&fixture, "name,stable_id,enabled ann,1,y ben,2,y").unwrap();
+    assert_eq!(changes.enabled, ["ben"]);
+    fixture.sign_in(&phone);
 }
 
 #[test]
@@ -402,6 +431,9 @@ fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
             "not an email address",
         ),
         (format!("{ann} b,,ben@x,,Ben,y"), "is empty"),
+        (format!("{ann} b,ben,ben@x,,??,y"), "question marks"),
+        (format!("{ann} b,ben,ben@x,,JÃ¶rg,y"), "was corrupted"),
+        (format!("{ann} {ben} b,j?rg,,,,y"), "identifies nobody"),
         (format!("{ann} b,c,ben,ben@x,,Ben,y"), "more cells"),
         (format!("{ann} b,ben,ben@x,,Ben,maybe"), "true or false"),
         (

@@ -1288,7 +1288,7 @@ impl ModelComparison {
         let list = crate::imports::ImportList {
             people: &people,
             force: true,
-            spared: None,
+            ..Default::default()
         };
         let (_, invitations) = login.import(&lease, list, delivery).unwrap();
         login

@@ -76,7 +76,7 @@ fn a_list_is_read_as_spreadsheets_and_shells_save_it() {
         "name,email,groups\nann,ann@example.com,\"[\"\"a\"\", \"\"b\"\"]\"\n",
         "name,email,groups\nann,ann@example.com,\"['a', 'b']\"\n",
         " name |      email      | groups\n------+-----------------+-------\n ann  | ann@example.com | {a,b}\n(1 row)\n",
-        "name,Proxy addresses,groups,given_name,enabled\nX'616e6e',smtp:a@b+SMTP:ann@example.com+SIP:c@d,a;b,NULL,\n1 row selected.\n",
+        "name,Proxy addresses,groups,given_name,enabled\nX'616e6e',smtp:a@b+SMTP:ann@example.com+SIP:c@d,a;b,NULL,1\n1 row selected.\n",
         "name,email,groups,MemberOf,status\nann,ann@example.com,a;b,Microsoft.ActiveDirectory.X,1\nleo,,,,0\n",
         "id,name,email,groups,status\n1,ann,ann@example.com,a;b,full-time\n",
     ] {
@@ -235,7 +235,7 @@ fn a_directorys_json_is_read_without_those_who_have_left_or_are_programs() {
         ),
         // PowerShell's ConvertTo-Json
         (
-            "\u{feff}[\r\n{ \"SamAccountName\": \"ann\", \"proxyAddresses\": [\"smtp:a@b\", \"SMTP:ann@x.example\"], \"MemberOf\": [\"CN=A,DC=x\"] }]",
+            "\u{feff}[\r\n{ \"SamAccountName\": \"ann\", \"Enabled\": true, \"proxyAddresses\": [\"smtp:a@b\", \"SMTP:ann@x.example\"], \"MemberOf\": [\"CN=A,DC=x\"] }]",
             "ann|ann@x.example|CN=A,DC=x",
         ),
     ] {
@@ -244,18 +244,27 @@ fn a_directorys_json_is_read_without_those_who_have_left_or_are_programs() {
 }
 
 #[test]
-fn what_microsofts_tools_have_not_fetched_changes_no_group_and_is_said() {
+fn an_export_whose_status_was_not_fetched_is_refused() {
     for text in [
         r#"{ "value": [{ "userPrincipalName": "ann" }] }"#,
-        r#"[{ "UserPrincipalName": "ann", "AccountEnabled": null, "MemberOf": null, "Groups": null }]"#,
-        "UserPrincipalName,AccountEnabled,MemberOf\nann,,\n",
+        r#"[{ "UserPrincipalName": "ann", "AccountEnabled": null }]"#,
+        "UserPrincipalName,AccountEnabled\nann,\n",
+        "SamAccountName,accountExpires\nann,0\n",
+        "dn: CN=Ann,DC=x\nsAMAccountName: ann\n",
+        "name,enabled\nann,\n",
+    ] {
+        is_refused_whole(text, "has no account status");
+    }
+}
+
+#[test]
+fn groups_that_microsofts_tools_have_not_fetched_stay_as_they_are() {
+    for text in [
+        r#"[{ "UserPrincipalName": "ann", "AccountEnabled": true, "MemberOf": null, "Groups": null }]"#,
+        "UserPrincipalName,AccountEnabled,MemberOf\nann,True,\n",
     ] {
         let roster = read(text.as_bytes(), None).unwrap();
         assert_eq!(roster.people[0].groups, None, "{text}");
-        assert!(
-            roster.notes.concat().contains("has no account status"),
-            "{text}"
-        );
     }
 }
 
@@ -478,7 +487,6 @@ fn a_list_that_is_cut_off_or_misread_is_refused_even_when_told_to_keep_going() {
         ("cem;c@x\n", "not delimited by"),
         ("cem,\"c@x\ndora,d@x\n", "not closed"),
         ("email,name\nc@x,cem\n", "second header row"),
-        ("zo\u{fffd},\n", "does not identify a user"),
         ("c,1\nd,2\ne,3\n", "most entries are invalid"),
     ] {
         is_refused_whole(&format!("name,email\nann,a@x\nben,b@x\n{rest}"), mistake);
@@ -816,7 +824,7 @@ fn machines_trusts_and_deleted_entries_are_no_people() {
             "{other}"
         );
     }
-    let csvde = "objectClass,sAMAccountName\nuser,ann\ncomputer,pc\ngroup,staff\nuser,partner$\n";
+    let csvde = "objectClass,sAMAccountName,userAccountControl\nuser,ann,512\ncomputer,pc,\ngroup,staff,\nuser,partner$,\n";
     assert_eq!(people(csvde), "ann");
     assert_eq!(people("name\nca$\n"), "ca$");
 }
@@ -834,7 +842,11 @@ fn a_shadow_expiry_of_zero_is_a_mistake_of_its_entry() {
 }
 
 #[test]
-fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
+fn an_entry_that_has_lost_letters_is_skipped_with_the_remedy() {
+    let options = RosterOptions {
+        keep_going: true,
+        ..RosterOptions::default()
+    };
     for (title, cell) in [
         ("full_name", "J?rg M?ller"),
         ("given_name", "??"),
@@ -843,15 +855,18 @@ fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
         ("groups", "staff;B?ro"),
         ("email", "j?rg@example.com"),
     ] {
-        let list = format!("name,{title}\nann,\nben,\ncem,{cell}\n");
-        is_refused_whole(&list, "line 4: the column");
-        is_refused_whole(&list, "`Export-Csv -Encoding UTF8`");
+        // Without a last line break too, since a cut makes no question mark.
+        let list = format!("name,{title}\nann,\nben,\ncem,{cell}");
+        let roster = roster::read(list.as_bytes(), options).unwrap();
+        let skipped = roster.skipped.concat();
+        assert_eq!((roster.people.len(), &*roster.spared[0].name), (2, "cem"));
+        assert!(
+            skipped.starts_with("line 4: the column")
+                && skipped.contains("`Export-Csv -Encoding UTF8`"),
+            "{skipped}"
+        );
     }
-    is_refused_whole("name\nann\nben\nj?rg\n", "question marks");
-    is_refused_whole(
-        r#"[{"name":"ann"},{"name":"jo","displayName":"J?rg"}]"#,
-        "question marks",
-    );
+    is_refused_whole("name\nann\nj?rg\n??\n", "most entries are invalid");
 
     for (list, mistake) in [
         (
@@ -864,7 +879,11 @@ fn a_list_whose_export_has_lost_letters_is_refused_with_the_remedy() {
             "question marks",
         ),
         ("name,full_name\njo,JÃ¶rg\n".as_bytes(), "was corrupted"),
-        ("name,groups\njo,å–¶æ¥\u{ad}\n".as_bytes(), "was corrupted"),
+        // The first cell's last byte reads as a soft hyphen and is trimmed, so only the others show the damage.
+        (
+            "name,groups\njo,å–¶æ¥\u{ad}\nkim,BÃ¼ro\nlu,BÃ¼ro\n".as_bytes(),
+            "line 2: the column",
+        ),
         ("name,groups\njo,B\u{fffd}ro\n".as_bytes(), "was corrupted"),
     ] {
         let message = read(list, None).unwrap_err().concat();
@@ -917,6 +936,9 @@ fn a_question_mark_or_an_accent_that_is_meant_stays() {
         ("name,groups\nzoë,Lunch?\n", "zoë||Lunch?"),
         ("name,note\nann,wh?t??\n", "ann"),
         ("name,full_name\njo,JOÃO\n", "jo||||JOÃO"),
+        ("name,groups\njo,Kunder Å–Ö\n", "jo||Kunder Å–Ö"),
+        // That group alone would be valid UTF-8 that was read as Windows-1252.
+        ("name,groups\njo,Å–Z\nåsa,\n", "jo||Å–Z åsa"),
         ("name,full_name\njo,JOSÉ’S\n", "jo||||JOSÉ’S"),
     ] {
         assert_eq!(people(list), expected);

@@ -27,7 +27,7 @@ fn import(fixture: &LoginFixture, people: &[UserUpdate], arrives: bool) -> Vec<S
     let list = ImportList {
         people,
         force: true,
-        spared: None,
+        ..ImportList::default()
     };
     let delivery = InvitationDelivery {
         life: 3 * DAY,

@@ -136,6 +136,8 @@ pub enum LoginOperatorRequest {
         /// See [`login::imports::ImportList::spared`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         spared: Option<Vec<UserUpdate>>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        enables_nobody: bool,
     },
     /// Returns nothing.
     ImportEnded {

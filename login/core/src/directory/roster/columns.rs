@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use csv::StringRecord;
 
-use super::damage::{CellDamage, ListEncoding};
+use super::damage::ListEncoding;
 use super::groups::{self, GroupColumnStyle};
 use super::{RosterFormat, RosterRow, RosterTable, UserRoster, cells, expiry};
 use crate::Seconds;
@@ -128,6 +128,9 @@ const MIN_ID_LEN: usize = 16;
 const DISABLED_OR_MACHINE_FLAGS: u32 = 0x2 | 0x800 | 0x1000 | 0x2000;
 /// In `sAMAccountType`.
 const USER_ACCOUNT_TYPE: u32 = 0x3000_0000;
+const STATUS_IS_MISSING: &str = "this export has no account status, so blocked people would be able to sign in; export it \
+    again with `accountEnabled` from Entra ID, or with `Enabled` or `userAccountControl` from Active Directory. If you \
+    wrote the list yourself, give everybody `true` in a column `enabled`";
 /// Active Directory exports about 150.
 pub(super) const MAX_COLUMNS: usize = 500;
 
@@ -225,20 +228,28 @@ impl<'h> RosterColumns<'h> {
             }
         }
 
-        let wanted = match (
-            columns
-                .index_of(ColumnRole::Name)
-                .or(columns.index_of(ColumnRole::Email)),
-            source,
-        ) {
-            (Some(_), _) => return Ok(columns),
-            (None, RosterFormat::Json | RosterFormat::Scim) => {
-                "the list must have users, each with a username or an email"
-            }
-            (None, RosterFormat::Ldif) => "the LDIF must have people, each with a uid or a mail",
-            (None, _) => "the first line must name the columns, such as: name,email,groups",
+        let Some(named_by) = columns.naming_column() else {
+            let wanted = match source {
+                RosterFormat::Json | RosterFormat::Scim => {
+                    "the list must have users, each with a username or an email"
+                }
+                RosterFormat::Ldif => "the LDIF must have people, each with a uid or a mail",
+                RosterFormat::Csv { .. } => {
+                    "the first line must name the columns, such as: name,email,groups"
+                }
+            };
+            return Err(format!("{wanted}. It has {}", columns.describe_titles()));
         };
-        Err(format!("{wanted}. It has {}", columns.describe_titles()))
+
+        // Microsoft's tools list blocked accounts too. Unless they are asked for the status, they leave its column out
+        // or empty, and everybody who has left would stay in.
+        let should_have_status = ["userprincipalname", "samaccountname"]
+            .contains(&&*keys[named_by])
+            || (keys.iter()).any(|key| key == "enabled" || key == "accountenabled");
+        match should_have_status && !columns.has_status() {
+            true => Err(STATUS_IS_MISSING.to_owned()),
+            false => Ok(columns),
+        }
     }
 
     pub(super) fn width(&self) -> usize {
@@ -269,10 +280,8 @@ impl<'h> RosterColumns<'h> {
                 .filter(is_ignored)
                 .map(|at| shorten(self.titles[at]))
                 .collect(),
-            notes: Vec::from_iter(self.lacks_enabled_column().then(|| {
-                "the list has no account status, so all listed users are treated as enabled; include the column \
-                 `accountEnabled` or `enabled` in the export".to_owned()
-            })),
+            notes: Vec::new(),
+            has_ids_without_status: self.index_of(ColumnRole::Id).is_some() && !self.has_status(),
         }
     }
 
@@ -294,14 +303,6 @@ impl<'h> RosterColumns<'h> {
         }
 
         Ok(())
-    }
-
-    /// Refuses a row which shows that the whole export has lost letters, even if its person is disabled.
-    pub(super) fn check_export(&self, row: &StringRecord) -> Result<(), String> {
-        match self.damaged_cells(row).find(|(_, one)| one.spoils_the_list) {
-            Some((at, damage)) => Err(self.describe_mistake(row, at, damage.advice)),
-            None => Ok(()),
-        }
     }
 
     /// Whom a row with a mistake may mean. A delimiter too many may have moved any cell to the right.
@@ -371,8 +372,8 @@ impl<'h> RosterColumns<'h> {
             return Ok(None);
         }
 
-        if let Some((at, damage)) = self.damaged_cells(row).next() {
-            return Err(self.describe_mistake(row, at, damage.advice));
+        if let Some((at, remedy)) = self.damaged_cell(row) {
+            return Err(self.describe_mistake(row, at, remedy));
         }
 
         let mut groups = None::<Vec<_>>;
@@ -401,10 +402,7 @@ impl<'h> RosterColumns<'h> {
 
         let text = |role| self.index_of(role).map(|at| cell(at).to_owned());
         let real_name = |role| self.index_of(role).map(|at| cells::real_name(cell(at)));
-        let named_by = self
-            .index_of(ColumnRole::Name)
-            .or(self.index_of(ColumnRole::Email))
-            .unwrap_or_default();
+        let named_by = self.naming_column().unwrap_or_default();
         let person = UserUpdate {
             name: cell(named_by).to_owned(),
             email: self
@@ -431,10 +429,10 @@ impl<'h> RosterColumns<'h> {
         }
     }
 
-    /// The damaged cells among those whose text is stored, each with its index.
-    fn damaged_cells(&self, row: &StringRecord) -> impl Iterator<Item = (usize, CellDamage)> {
-        let stored = self.used.iter().filter(|(_, role, _)| is_stored(*role));
-        stored.filter_map(move |&(at, role, _)| {
+    /// The first damaged cell among those whose text is stored: its index, and the remedy.
+    pub(super) fn damaged_cell(&self, row: &StringRecord) -> Option<(usize, &'static str)> {
+        let mut stored = self.used.iter().filter(|(_, role, _)| is_stored(*role));
+        stored.find_map(|&(at, role, _)| {
             let cell = match role {
                 ColumnRole::Email => cells::primary_address(row.get(at)?),
                 _ => row.get(at)?,
@@ -457,22 +455,25 @@ impl<'h> RosterColumns<'h> {
         (row.len() - empty).saturating_sub(self.width())
     }
 
-    /// Whether the list should say who is disabled, but does not. Microsoft's tools leave that out unless they are
-    /// asked for it, or write the column without values.
-    fn lacks_enabled_column(&self) -> bool {
-        let telling = [
-            ColumnRole::Enabled,
-            ColumnRole::Disabled,
-            ColumnRole::Status,
-            ColumnRole::UserAccountControl,
-        ];
-        let expected = "userprincipalname samaccountname enabled accountenabled status";
-        telling.iter().all(|role| self.index_of(*role).is_none())
-            && self
-                .titles
-                .iter()
-                .map(|title| normalise_title(title))
-                .any(|key| expected.split(' ').any(|one| one == key))
+    /// Whether the list says who is enabled.
+    fn has_status(&self) -> bool {
+        self.used.iter().any(|(_, role, _)| {
+            matches!(
+                role,
+                ColumnRole::Enabled
+                    | ColumnRole::Disabled
+                    | ColumnRole::Status
+                    | ColumnRole::UserAccountControl
+                    | ColumnRole::ExpiresOnDay
+                    | ColumnRole::LockedSince
+                    | ColumnRole::SambaFlags
+            )
+        })
+    }
+
+    fn naming_column(&self) -> Option<usize> {
+        self.index_of(ColumnRole::Name)
+            .or(self.index_of(ColumnRole::Email))
     }
 
     /// The language from the first language column that has one.

@@ -3,6 +3,8 @@
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
+use super::RosterRow;
+
 /// No word of a language that Windows-1252 is for has as many letters beyond ASCII in a row.
 const FOREIGN_RUN_LEN: usize = 4;
 
@@ -15,57 +17,55 @@ const MAYBE_A_LOST_LETTER: &str = "the export may have replaced a letter with th
 const OTHER_CODE_PAGE: &str =
     "the file is not in Windows-1252; save it as UTF-8, or pass its real encoding to --encoding";
 
-/// What a list's file shows of the encoding in which it was written.
+/// What a whole list shows of the encoding in which it was written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ListEncoding {
     /// It can hold any letter.
     Unicode,
-    /// It has no letter beyond ASCII, perhaps because it cannot hold any.
-    Ascii,
-    /// The operator has named it.
-    CodePage(&'static Encoding),
-}
-
-/// What is wrong with a cell, and its remedy.
-pub(super) struct CellDamage {
-    pub(super) advice: &'static str,
-    /// The whole export has gone wrong, so the entries that look right cannot be trusted either.
-    pub(super) spoils_the_list: bool,
+    /// ASCII or a code page, in which an export writes `?` for the letters that it lacks.
+    Limited,
+    /// It was decoded in the wrong encoding, so no letter beyond ASCII is right. This has the remedy.
+    Garbled(&'static str),
 }
 
 impl ListEncoding {
-    /// `has_other_letters` is whether some cell goes beyond ASCII, which JSON and LDIF can do in an ASCII file.
-    pub(super) fn of(bytes: &[u8], encoding: &'static Encoding, has_other_letters: bool) -> Self {
-        if encoding == UTF_16LE || encoding == UTF_16BE {
-            Self::Unicode
-        } else if bytes.is_ascii() && !has_other_letters {
-            Self::Ascii
-        } else if bytes.is_ascii() || encoding == UTF_8 {
+    /// Most of the entries that go beyond ASCII decide, because one name can look garbled by chance or on purpose.
+    pub(super) fn of(bytes: &[u8], encoding: &'static Encoding, rows: &[RosterRow]) -> Self {
+        let entries = rows.iter().map(|(_, cells)| cells);
+        let beyond_ascii = Vec::from_iter(entries.filter(|cells| !cells.as_slice().is_ascii()));
+        let most_have = |sign: fn(&str) -> bool| {
+            let showing = beyond_ascii.iter().filter(|cells| cells.iter().any(sign));
+            2 * showing.count() > beyond_ascii.len()
+        };
+
+        // JSON and LDIF can escape any letter in an ASCII file.
+        let is_unicode = match bytes.is_ascii() {
+            _ if encoding == UTF_16LE || encoding == UTF_16BE => true,
+            true => !beyond_ascii.is_empty(),
+            false => encoding == UTF_8,
+        };
+
+        if !is_unicode && encoding == WINDOWS_1252 && most_have(has_foreign_run) {
+            Self::Garbled(OTHER_CODE_PAGE)
+        } else if most_have(is_misread_utf_8) {
+            Self::Garbled(EXPORT_AGAIN)
+        } else if is_unicode {
             Self::Unicode
         } else {
-            Self::CodePage(encoding)
+            Self::Limited
         }
     }
 
-    pub(super) fn damage_in(self, cell: &str) -> Option<CellDamage> {
-        let is_lossy = self != Self::Unicode;
-        let (advice, spoils_the_list) = if has_question_mark_within_a_word(cell) {
-            (LOST_LETTERS, is_lossy)
-        } else if self == Self::CodePage(WINDOWS_1252) && has_foreign_run(cell) {
-            (OTHER_CODE_PAGE, true)
-        } else if is_lossy && cell.contains('?') {
+    /// What is wrong with a cell of this list, and its remedy.
+    pub(super) fn damage_in(self, cell: &str) -> Option<&'static str> {
+        match self {
+            _ if has_question_mark_within_a_word(cell) => Some(LOST_LETTERS),
+            _ if cell.contains('\u{fffd}') => Some(EXPORT_AGAIN),
+            Self::Garbled(remedy) if !cell.is_ascii() => Some(remedy),
             // `Jos?` and `Who?` look the same, unless the file could have held the letter.
-            (MAYBE_A_LOST_LETTER, false)
-        } else if cell.contains('\u{fffd}') || is_misread_utf_8(cell) {
-            (EXPORT_AGAIN, false)
-        } else {
-            return None;
-        };
-
-        Some(CellDamage {
-            advice,
-            spoils_the_list,
-        })
+            Self::Limited if cell.contains('?') => Some(MAYBE_A_LOST_LETTER),
+            _ => None,
+        }
     }
 }
 
@@ -86,16 +86,8 @@ fn is_misread_utf_8(text: &str) -> bool {
     }
 
     let (bytes, _, has_other_letters) = WINDOWS_1252.encode(text);
-    if has_other_letters {
+    let (Ok(decoded), false) = (str::from_utf8(&bytes), has_other_letters) else {
         return false;
-    }
-    let decoded = match str::from_utf8(&bytes) {
-        Ok(decoded) => decoded.into(),
-        // The last byte may have read as a blank or a soft hyphen, which was trimmed.
-        Err(error) if error.error_len().is_none() => {
-            String::from_utf8_lossy(&bytes[..error.valid_up_to()])
-        }
-        Err(_) => return false,
     };
 
     let padded = Vec::from_iter(format!(" {decoded} ").chars());

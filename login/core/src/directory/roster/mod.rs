@@ -3,7 +3,7 @@
 //! `csv_rows`, `json`, `scim` and `ldif` find the cells, `csv_heading` and `columns` what they are called, and `cells`,
 //! `groups` and `expiry` what they say. Whatever could be read in two ways is a mistake, and so is what `damage` finds.
 //! No entry is just left out, since that would disable its user: either the list is refused, or the import is told whom
-//! to spare.
+//! to spare. With `--keep-going`, what one entry says never refuses the list, because people can edit their own entries.
 
 mod cells;
 mod columns;
@@ -68,6 +68,9 @@ pub struct UserRoster {
     pub ignored_columns: Vec<String>,
     /// What was assumed or left out.
     pub notes: Vec<String>,
+    /// See [`crate::imports::ImportList::enables_nobody`].
+    #[serde(skip)]
+    pub has_ids_without_status: bool,
 }
 
 struct RosterTable {
@@ -130,8 +133,7 @@ pub fn read(bytes: &[u8], options: RosterOptions<'_>) -> Result<UserRoster, Vec<
     };
 
     let table = table.map_err(|mistake| vec![mistake])?;
-    let has_other_letters = (table.rows.iter()).any(|(_, cells)| !cells.as_slice().is_ascii());
-    let encoding = ListEncoding::of(bytes, encoding, has_other_letters);
+    let encoding = ListEncoding::of(bytes, encoding, &table.rows);
     build_roster(&table, encoding, options)
 }
 
@@ -224,18 +226,21 @@ fn build_roster(
             RosterFormat::Json | RosterFormat::Scim | RosterFormat::Ldif => (Ok(()), false),
         };
         let shape = shape.and_then(|()| columns.check_no_heading(cells));
-        let shape = shape.and_then(|()| columns.check_export(cells));
         is_refused |= shape.is_err();
 
         if let Err(mistake) = shape.and_then(|()| take()) {
             let meant = columns.candidates_for(cells);
-            let warning = match (may_be_cut_off, meant.is_empty()) {
-                _ if !options.keep_going || is_refused => "",
-                (true, _) => ". No line break follows, so the file may be truncated",
-                (_, true) => ". The entry cannot be skipped, because it does not identify a user",
-                _ => "",
+            let warning = if !options.keep_going || is_refused {
+                is_refused = true;
+                ""
+            } else if may_be_cut_off && columns.damaged_cell(cells).is_none() {
+                is_refused = true;
+                ". No line break follows, so the file may be truncated"
+            } else if meant.is_empty() {
+                ". The entry identifies nobody, so its user, if any, counts as not listed"
+            } else {
+                ""
             };
-            is_refused |= !options.keep_going || !warning.is_empty();
             roster.spared.extend(meant);
             mistakes.push(format!("{unit} {line}: {mistake}{warning}"));
         }

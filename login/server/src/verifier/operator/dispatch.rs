@@ -252,11 +252,13 @@ pub(in crate::verifier) async fn execute(
             force,
             dry_run,
             spared,
+            enables_nobody,
         } => {
             let list = ImportList {
                 people: &people,
                 force,
                 spared: spared.as_deref(),
+                enables_nobody,
             };
             match dry_run {
                 true => invitations::preview_import(context, list)?,
