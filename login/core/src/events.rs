@@ -116,19 +116,69 @@ impl LoginEventKind {
         self.into()
     }
 
-    /// Whether the event takes a right away, which would return if a rollback lost it. A D-TA repeats what it has blocked.
+    /// Whether the event takes a right away, which would return if its commit were lost.
     pub(crate) fn is_restriction(self) -> bool {
-        matches!(
-            self,
+        match self {
             Self::UserDisabled
-                | Self::UserRemoved
-                | Self::AppChanged
-                | Self::AppRemoved
-                | Self::Removed
-                | Self::Revoked
-                | Self::RevokedHere
-                | Self::Locked
-        )
+            | Self::UserRemoved
+            | Self::AppChanged
+            | Self::AppRemoved
+            | Self::Removed
+            | Self::Revoked
+            | Self::RevokedHere
+            | Self::Locked
+            // The D-TA would repeat it, but may be sealed.
+            | Self::Blocked => true,
+
+            // `apply_user_change` tells a lost group or a changed address from a change that takes nothing away.
+            Self::UserChanged
+            // Every loss that is noticed ends all sessions and tokens again.
+            | Self::Logout
+            | Self::SessionEnded
+            | Self::AllSessionsEnded
+            | Self::TokenRevoked
+            | Self::TokenReused
+            // These grant something, or only report.
+            | Self::UserAdded
+            | Self::UserEnabled
+            | Self::AppAdded
+            | Self::Invited
+            | Self::InvitationNotSent
+            | Self::InvitationSent
+            | Self::Enrolled
+            | Self::Moved
+            | Self::Kept
+            | Self::Unblocked
+            | Self::LogAccepted
+            | Self::LogRefused
+            | Self::UnknownRequest
+            | Self::Acknowledged
+            | Self::DtaChanged
+            | Self::RolledBack
+            | Self::Login
+            | Self::WrongPin
+            | Self::BadProof
+            | Self::ProofRequired
+            | Self::UnprovenLimit
+            | Self::Token
+            | Self::TokenRefreshed
+            | Self::PasswordUsed
+            | Self::Approved
+            | Self::Signed
+            | Self::NotAllowed
+            | Self::LogoutSent
+            | Self::LogoutDropped
+            | Self::UnknownApplication
+            | Self::WrongSecret
+            | Self::UnknownRedirect
+            | Self::RequestRefused
+            | Self::CallRefused
+            | Self::LogoutRefused
+            | Self::LogoutFailed
+            | Self::WrongHost
+            | Self::MailDropped
+            | Self::EventsDropped => false,
+        }
     }
 
     fn sentence(self) -> &'static str {

@@ -75,9 +75,10 @@ impl LoginContext<'_> {
 
     /// Ends what rested on a user's earlier address or groups.
     pub(crate) fn apply_user_change(&self, old: &User, new: &User) -> Result<()> {
-        // An invitation may have gone to the wrong address.
+        // An invitation may have gone to the wrong address, and whoever reads that could ask for another.
         if old.email != new.email {
             self.store.end_codes(CodeSelector::OfUsers(&[new.id]))?;
+            self.store.note_restriction();
         }
 
         if old.groups == new.groups {

@@ -6,9 +6,10 @@ use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, TestPhone, assert_refusal
 use crate::app_registry::AppChange;
 use crate::cluster_members::VerifierDetails;
 use crate::settings::RegisteredApp;
+use crate::users::UserUpdate;
 use crate::{
     BackupTrust, DatabaseStartupState, DeviceEndReason, LoginContext, LoginDatabase, LoginRefusal,
-    NewerRestrictions,
+    NewerRestrictions, RevocationListExtent,
 };
 
 /// Something that happens to a user in the group `admins`.
@@ -17,6 +18,21 @@ type Change = fn(&LoginFixture, &TestPhone);
 const DISABLE: Change = |fixture, phone| fixture.login().disable_user(phone.name.user()).unwrap();
 const REMOVE: Change = |fixture, phone| fixture.login().remove_user(phone.name.user()).unwrap();
 const DEMOTE: Change = |fixture, phone| fixture.set_groups(phone.name.user(), &["staff"]);
+const READDRESS: Change = |fixture, _| {
+    let update = UserUpdate {
+        name: "ann".to_owned(),
+        email: Some("ann@new.example".to_owned()),
+        ..UserUpdate::default()
+    };
+    fixture.login().save_user(&update).unwrap();
+};
+const BLOCK: Change = |fixture, phone| {
+    let listed = [phone.name.id()];
+    let master = &fixture.settings.master;
+    (fixture.login())
+        .apply_revocation_list(master, "one", &listed, RevocationListExtent::Partial)
+        .unwrap();
+};
 const LOCK: Change = |fixture, phone| {
     for _ in 0..3 {
         fixture.type_pin(phone, 1, SIGN_IN).unwrap_err();
@@ -87,6 +103,8 @@ fn a_rollback_halts_the_sign_ins_only_if_it_has_lost_a_restriction() {
         ("disable", DISABLE, true),
         ("remove", REMOVE, true),
         ("demote", DEMOTE, true),
+        ("change the address", READDRESS, true),
+        ("block at a D-TA", BLOCK, true),
         ("lock", LOCK, true),
         ("revoke", REVOKE, true),
         ("replace", REPLACE, true),
