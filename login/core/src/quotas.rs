@@ -98,17 +98,17 @@ pub(crate) fn early_refusals(user: UserId) -> UsageQuota {
     quota("early-refusal", user, 50, DAY)
 }
 
-/// The codes of screens that wait for a phone.
+/// The codes of screens that wait for a phone. A screen that is closed or reloaded does not give its code back.
 pub(crate) fn phone_codes(network: &str) -> PendingRequestQuota<'_> {
     PendingRequestQuota {
         kind: "phone",
         owner: network,
-        max_per_owner: 5,
-        max_total: 2_000,
+        max_per_owner: 30,
+        max_total: 12_000,
     }
 }
 
-/// The codes of terminals. They last longer than a screen's, and a terminal that gives up does not say so.
+/// The codes of terminals. A terminal that gives up does not say so.
 pub(crate) fn terminals(network: &str) -> PendingRequestQuota<'_> {
     PendingRequestQuota {
         kind: "terminal",

@@ -124,7 +124,7 @@ fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
             && fixture.count_rows("session") == sessions
     );
 
-    let codes = [(); 5].map(|()| new_code().unwrap());
+    let codes = [(); 30].map(|()| new_code().unwrap());
     assert_refusal(new_code(), LoginRefusal::TooMany);
     fixture.advance_clock(2 * MINUTE);
     assert_refusal(

@@ -223,7 +223,7 @@ fn the_last_place_for_a_phone_code_goes_to_one_request() {
             .login()
             .request_phone_approval(&request, &screen, "")
     };
-    for _ in 0..4 {
+    for _ in 0..29 {
         ask().unwrap();
     }
 
