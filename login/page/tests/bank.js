@@ -90,10 +90,22 @@ await examine(phone, 'approve', 'Sign another screen in to Bank?');
 await click(phone, 'Not me');
 await sees(phone, 'Nobody was signed in');
 
+// Codes that screens have abandoned do not keep the next from this network waiting.
+for (let abandoned = 0; abandoned < 5; abandoned++) await newCode();
+
 const steps = [];
 const digits = await approve(await newCode(), async (caption, page) => steps.push([caption, await pictureOf(page)]));
 forTheManual('phone', await sideBySide(steps));
 await examine(phone, 'digits', 'Never send them');
+// Each code is given once, and outlasts a change of language.
+for (const page of [phone, screen]) {
+  const code = await shownOn(page);
+  await click(page, 'Deutsch');
+  await sees(page, 'Ziffern');
+  assert.equal(await shownOn(page), code);
+  await click(page, 'English');
+  await sees(page, 'digits');
+}
 await screen.getByRole('textbox').pressSequentially('123456789012');
 assert.equal(await screen.getByRole('textbox').inputValue(), '123456');
 await screen.getByRole('textbox').fill('');
@@ -111,6 +123,7 @@ await sees(phone, 'Bank asks you to sign');
 assert.equal(await phone.evaluate(() => window.scrollY), 0);
 await examine(phone, 'sign', 'Bank asks you to sign');
 assert.equal(await phone.locator('.text').innerText(), TEXT);
+await phone.locator('[type=password]').focus();
 await type(phone, 'Bank asks you to sign', PIN);
 await sees(phone, 'pin,swk,mfa.');
 

@@ -4,7 +4,20 @@ import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
-import { ISSUER, PHONE, PORT, awaitTomorrowsPermits, browser, click, device, dta, enrol, sees, type } from './stage.js';
+import {
+  ISSUER,
+  PHONE,
+  PORT,
+  assertInView,
+  awaitTomorrowsPermits,
+  browser,
+  click,
+  device,
+  dta,
+  enrol,
+  sees,
+  type,
+} from './stage.js';
 
 /** @import { Page, Route } from 'playwright-core' */
 
@@ -47,8 +60,7 @@ const meddle = (call, answer) => page.route(`**/api/${call}*`, answer, { times: 
 /** @param {string} view */
 async function hasButtonInView(view) {
   await sees(page, view);
-  const { y, height } = await page.locator('button.main').boundingBox();
-  assert.ok(y + height <= 664, `the button of "${view}" ends at ${y + height}`);
+  await assertInView(page, 'button.main');
 }
 
 // While the D-TAs give no shares, the page says so before it asks for a PIN.
@@ -69,8 +81,32 @@ await type(page, 'wählen Sie eine PIN', '123456');
 await hasButtonInView('Dieb');
 await type(page, 'Dieb', PIN);
 await hasButtonInView('Dieselbe PIN');
+
+// At 200 % zoom, the focus is in view, and so is an error below a long list.
+const usual = page.viewportSize();
+const ZOOMED = { width: 640, height: 360 };
+await page.setViewportSize(ZOOMED);
 await click(page, 'English');
+await sees(page, 'choose a PIN');
+await assertInView(page, ':focus');
+await page.setViewportSize(usual);
 await enrol(page, invitation, PIN);
+await page.setViewportSize(ZOOMED);
+await click(page, 'Where you are signed in');
+await meddle('end-session', (route) => route.abort());
+await click(page, 'End: This site, in a browser');
+await sees(page, 'There is no connection');
+await assertInView(page, '#message');
+await page.setViewportSize(usual);
+await click(page, 'Back');
+
+// A finger bounces on the pad. As on a keyboard, seven digits cost no attempt.
+await click(page, 'Add a device');
+for (const digit of `9${PIN}`) await click(page, digit);
+await click(page, 'Continue');
+await sees(page, 'The PIN has 6 digits');
+assert.doesNotMatch(dta('user', 'events', 'ann'), /wrong-pin/);
+await click(page, 'Back');
 
 // Without shares, nobody chooses a new PIN either.
 await meddle('invitation', withoutShares);

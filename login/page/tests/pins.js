@@ -84,10 +84,18 @@ await type(page, 'Choose a new PIN', FIRST);
 await page.route('**/api/begin', (route) => route.abort(), { times: 2 });
 await type(page, 'Repeat the PIN', FIRST);
 await sees(page, 'no connection');
+await page.reload();
+for (const action of ['Add a device', 'Change PIN']) {
+  await click(page, action);
+  await sees(page, 'Type your old PIN');
+  await click(page, 'Back');
+}
 dta('user', 'invite', 'alice');
 dta('user', 'rename', 'alice', 'alicia');
 await page.context().clearCookies();
 await page.goto(ISSUER);
+await sees(page, 'Type your old PIN');
+await page.reload();
 await sees(page, 'Type your old PIN');
 
 // Midnight passes while the page waits for the PIN. The page fetches the new permit, and draws a new `x`.
@@ -101,6 +109,26 @@ assert.deepEqual(
   ['begin', 'permit', 'begin', 'finish?onward'],
 );
 assert.notEqual(calls[0].postDataJSON().u, calls[2].postDataJSON().u);
+await sees(page, 'You are signed out');
+
+// The warning of the last attempt outlasts a reload, and goes with a right PIN.
+const LAST = 'One more wrong PIN locks this device';
+await click(page, 'Sign in');
+for (const text of ['alicia, your PIN', '2 attempts left']) await type(page, text, SECOND);
+await sees(page, LAST);
+await page.reload();
+await type(page, LAST, THIRD);
+for (const button of ['Continue', 'Sign out', 'Sign in']) await click(page, button);
+await sees(page, 'alicia, your PIN');
+assert.equal(await page.locator('.warn').count(), 0);
+
+// She locks the device, and sets it up again in another tab.
+for (const text of ['alicia, your PIN', '2 attempts left', LAST]) await type(page, text, SECOND);
+await sees(page, 'permanently locked');
+await enrol(await page.context().newPage(), dta('user', 'invite', 'alicia'), FIRST);
+await page.getByText('permanently locked').waitFor({ state: 'detached' });
+await page.reload();
+await click(page, 'Sign out');
 await sees(page, 'You are signed out');
 await click(page, 'français');
 await sees(page, 'alicia, votre <b>PIN</b>');

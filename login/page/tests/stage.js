@@ -58,6 +58,12 @@ export async function sees(page, text) {
     });
 }
 
+/** @param {import('playwright-core').Page} page @param {string} selector */
+export async function assertInView(page, selector) {
+  const { y, height } = await page.locator(selector).boundingBox();
+  assert.ok(y >= 0 && y + height <= page.viewportSize().height, `${selector} is from ${y} to ${y + height}`);
+}
+
 /** Runs in the page. Describing the elements that pass, and sending them here, would take longer than the check. */
 async function findingsOfAxe() {
   const options = { rules: { 'target-size': { enabled: true } }, resultTypes: ['violations'] };

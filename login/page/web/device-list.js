@@ -8,8 +8,8 @@ import { button, h, p, t, tick, when } from './view.js';
  * @property {string} name
  * @property {string} device The device that is signed in.
  * @property {Device[]} devices
- * @property {Record<string, string[]>} [ending_with] A verifier of 0.9.0 sends neither this nor `added_from`.
- * @property {Record<string, string>} [added_from]
+ * @property {Record<string, string[]>} ending_with
+ * @property {Record<string, string>} added_from
  */
 
 /** @param {Account} account @param {Device} device @param {[verb: string, action: () => unknown][]} actions */
@@ -44,7 +44,7 @@ export function removalChoices(account, device, question) {
   const checkbox = (/** @type {boolean} */ checked) => Object.assign(h('input', { type: 'checkbox' }), { checked });
   const lost = checkbox(device.identity !== account.device);
   const others = account.devices
-    .filter(({ identity }) => account.ending_with?.[device.identity].includes(identity))
+    .filter(({ identity }) => account.ending_with[device.identity].includes(identity))
     .map((other) => ({ other, box: checkbox(true) }));
 
   const ticks = others.map(({ other, box }) =>
@@ -57,14 +57,13 @@ export function removalChoices(account, device, question) {
 
   const purpose = () => {
     const keep = others.filter(({ box }) => !box.checked).map(({ other }) => other.identity);
-    // A verifier of 0.9.0 refuses the member `keep`.
-    return { to: 'remove', devices: [device.identity], lost: lost.checked, ...(keep.length > 0 && { keep }) };
+    return { to: 'remove', devices: [device.identity], lost: lost.checked, keep };
   };
   return { questions: [tick(lost, question), line], purpose };
 }
 
 /** @param {Account} account @param {Device} device */
 function origin({ added_from }, { identity, enrolled_at }) {
-  const [label, time] = [added_from?.[identity], when(enrolled_at)];
+  const [label, time] = [added_from[identity], when(enrolled_at)];
   return label === undefined ? t('account.added', { time }) : t('account.added-from', { time, label });
 }

@@ -15,11 +15,13 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {number} [namedAt] When the verifier gave this user that name, in milliseconds. An earlier release did not store it.
  * @property {string} [label] The device's name, for the one that replaces it.
  * @property {Unfinished} [unfinished] Set until the page has seen a sign-in with the PIN that was chosen for this device.
+ * @property {boolean} [isOldPin] A new PIN was chosen after this one, and was not set up.
+ * @property {boolean} [isLastAttempt] One more wrong PIN locks this device.
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {'enrolment' | 'change'} Unfinished After a `change`, the person still knows the PIN of `previous`.
  * @typedef {{ identity: string, user: string, label: string, state: string, needs_review?: boolean, enrolled_at: number, last_login: number }} Device
- * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, takes_proof_v2?: boolean, no_shares?: boolean }} Invited
+ * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, no_shares?: boolean }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, keep?: string[], device?: string, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], changed_pins?: string[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {?{ day: number, permit: string }} Permit It is `null` if the login uses no permits.
@@ -131,17 +133,31 @@ export async function forget(local) {
 /** @param {Local} local */
 const keep = (local) => store('readwrite', (all) => all.put(local));
 
+/** The device that this one is to replace. @param {Local} local @returns {Local | undefined} */
+export const previousOf = ({ previous, unfinished }) => previous && { ...previous, isOldPin: Boolean(unfinished) };
+
 /** The stored device with this identity, which may be one whose successor is unfinished. @param {string} identity */
 export const findLocal = async (identity) =>
-  (await locals()).flatMap((local) => [local, local.previous]).find((local) => local?.identity === identity);
+  (await locals()).flatMap((local) => [local, previousOf(local)]).find((local) => local?.identity === identity);
 
-/** An earlier release did not store the device's name. @param {Device} device */
-export const rememberLabel = ({ user, identity, label }) =>
-  store('readwrite', (all) => {
+/**
+ * Changes some facts of a device, and leaves the rest as stored, which another tab may have changed.
+ * @param {Local} local @param {Partial<Local>} facts
+ */
+export function amend(local, facts) {
+  const { user, identity } = Object.assign(local, facts);
+  return store('readwrite', (all) => {
     const found = all.get(user);
-    found.onsuccess = () => found.result?.identity === identity && all.put({ ...found.result, label });
+    found.onsuccess = () => {
+      const stored = [found.result, found.result?.previous].find((one) => one?.identity === identity);
+      // Most sign-ins change nothing, and need not wait for the disk.
+      if (!stored || Object.entries(facts).every(([name, value]) => stored[name] === value)) return;
+      Object.assign(stored, facts);
+      all.put(found.result);
+    };
     return found;
   });
+}
 
 /**
  * The locks that are open. A view reads its own `Local`, so it asks for a finger once, however many logins it needs.
@@ -181,16 +197,15 @@ export const newLock = (name, isPersonal) =>
 
 /**
  * Enrols the device that takes the place of `local`, and keeps its third factor.
- * @param {Local} local @param {{ code: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin
- * @param {boolean} isNewPin
+ * @param {Local} local @param {string} code @param {string} label @param {string} pin @param {boolean} isNewPin
  */
-export async function succeed(local, { code, takes_proof_v2 }, label, pin, isNewPin) {
+export async function succeed(local, code, label, pin, isNewPin) {
   const lock = await (local.token.credential ? open(local) : plainLock());
-  return enrol(code, { ...local, takes_proof_v2 }, label, pin, lock, isNewPin ? 'change' : undefined);
+  return enrol(code, local, label, pin, lock, isNewPin ? 'change' : undefined);
 }
 
 /**
- * @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label
+ * @param {string} code @param {{ user: string, name: string }} invited @param {string} label
  * @param {string} pin @param {TokenKey} lock @param {Unfinished} [unfinished] @returns {Promise<Local>}
  */
 export async function enrol(code, invited, label, pin, lock, unfinished) {
@@ -203,7 +218,7 @@ export async function enrol(code, invited, label, pin, lock, unfinished) {
   const identity = hex(await subtle.digest('SHA-256', bytes(device.mpin_id + device.public_key)));
   const seed = random(32);
   const recipient = await compute({ recipient: { seed } });
-  const shares = await call('enrol', { code, device, label, recipient, proof_v2: invited.takes_proof_v2 });
+  const shares = await call('enrol', { code, device, label, recipient, proof_v2: true });
   const token = await wrap(lock, bytes(await compute({ token: { seed, shares, identity, pin } })));
   const { user, name } = invited;
   const before = (await locals()).find((one) => one.user === user);
@@ -231,7 +246,8 @@ export async function enrol(code, invited, label, pin, lock, unfinished) {
 }
 
 /** Goes back to the device before, if the new one never got to end it. @param {Local} local */
-export async function fallBack({ previous }) {
+export async function fallBack(local) {
+  const previous = previousOf(local);
   if (previous) await keep(previous);
   return previous;
 }
@@ -280,7 +296,7 @@ export async function logIn(local, pin, purpose, goesOnward = false) {
   // The login that has ended the previous device may have brought news, which the person reads first.
   const accepted = await prove(local, pin, purpose, goesOnward && !previous);
   if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name, namedAt: Date.now() }));
-  if (local.unfinished) await keep(Object.assign(local, { unfinished: undefined }));
+  await amend(local, { unfinished: undefined, isOldPin: undefined, isLastAttempt: undefined });
   if (!first) return accepted;
   const { redirect, wrong, new_devices, changed_pins } = first;
   return { ...accepted, redirect, wrong, new_devices, changed_pins };
@@ -304,14 +320,15 @@ async function prove(local, pin, purpose, goesOnward = false) {
     return error.message === 'expired' ? fetchPermit(local).then(begin) : Promise.reject(error);
   });
 
-  const { login, y, takes_proof } = begun;
+  const { login, y } = begun;
   const answer = await compute({ prove: { ...factors, y, login } });
   const [v, proof] = [answer.slice(0, u.length), answer.slice(u.length)];
   const signature = hex(await signText(local, ['dta login v1', login, identity, u, y, v].join('\n')));
-  const finish = { login, v, signature, ...(takes_proof && { proof }) };
-  const accepted = await call(goesOnward ? 'finish?onward' : 'finish', finish).catch((error) =>
-    VERDICTS.includes(error.message) ? Promise.reject(error) : null,
-  );
+  const finish = { login, v, signature, proof };
+  const accepted = await call(goesOnward ? 'finish?onward' : 'finish', finish).catch(async (error) => {
+    if (error.message === 'wrong-pin') await amend(local, { isLastAttempt: error.left === 1 });
+    return VERDICTS.includes(error.message) ? Promise.reject(error) : null;
+  });
   if (!accepted?.new_devices) throw new Refusal('no-verdict');
   return accepted;
 }

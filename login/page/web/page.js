@@ -1,6 +1,7 @@
 // The views of the PIN page, and the navigation between them. The URL's fragment selects what the page does.
 import {
   Refusal,
+  amend,
   call,
   callAs,
   dropPrefetchedPermit,
@@ -19,7 +20,7 @@ import {
   offeredLocals,
   prefetchPermit,
   prepare,
-  rememberLabel,
+  previousOf,
   sign,
   succeed,
 } from './device.js';
@@ -42,8 +43,10 @@ import {
   pinForm,
   post,
   qrCode,
+  redraw,
   show,
   showCode,
+  showOnce,
   speak,
   t,
   textForm,
@@ -134,9 +137,7 @@ async function start() {
     const look = is(failure, 'no-answer') ? Promise.reject(failure) : call('context', {});
     context = await look.catch(() => ({}));
   }
-  const wishes = [chosenLanguage, ...(context.asked?.languages?.split(' ') ?? []), ...navigator.languages];
-  offerLanguages(await speak(wishes, context.words ?? {}));
-  brand(context);
+  await applyLanguage();
   try {
     if (failure) throw failure;
     await Promise.all([library, firstView()]);
@@ -214,15 +215,19 @@ async function home() {
   await firstView();
 }
 
-/** @param {string[]} languages */
-function offerLanguages(languages) {
+/** Uses the best language for this person, and offers the others. */
+async function applyLanguage() {
+  const wishes = [chosenLanguage, ...(context.asked?.languages?.split(' ') ?? []), ...navigator.languages];
+  const languages = await speak(wishes, context.words ?? {});
+  brand(context);
+
   const offers = languages
     .filter((language) => language !== document.documentElement.lang)
     .map((language) => {
       const choose = () => {
         chosenLanguage = language;
         withStorage((storage) => storage.setItem(LANGUAGE_KEY, language));
-        return start();
+        return redraw ? applyLanguage().then(() => redraw?.()) : start();
       };
       const name = new Intl.DisplayNames(language, { type: 'language' }).of(language) ?? language;
       return Object.assign(button(name, choose, 'quiet'), { lang: language });
@@ -251,27 +256,22 @@ async function chooseUser() {
   showWaiting(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
-/** @param {Local} local @param {boolean} [isOldPin] Whether a new PIN was chosen after this one. @returns {Promise<void>} */
-async function signIn(local, isOldPin = false) {
+/** @param {Local} local @returns {Promise<void>} */
+async function signIn(local) {
   let refusal = await fetchPermit(local).catch((error) => error);
-  const previous = is(refusal, 'removed') && (await fallBack(local));
-  if (previous) return signIn(previous, Boolean(local.unfinished));
+  const previous = is(refusal, 'removed') ? await fallBack(local) : previousOf(local);
+  if (previous && is(refusal, 'removed')) return signIn(previous);
 
   // A change of PIN takes effect when it ends the old device. Both stay stored, since its request may still arrive.
-  if (local.unfinished === 'change' && local.previous && !(refusal instanceof Refusal)) {
-    const earlier = await fetchPermit(local.previous).catch((error) => error);
-    if (!(earlier instanceof Refusal)) return signIn(local.previous, true);
+  if (local.unfinished === 'change' && previous && !(refusal instanceof Refusal)) {
+    const earlier = await fetchPermit(previous).catch((error) => error);
+    if (!(earlier instanceof Refusal)) return signIn(previous);
     if (!is(earlier, ...FINAL)) refusal = earlier;
   }
 
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
   if (refusal instanceof Refusal)
-    return noPinNow(
-      refusal,
-      () => signIn(local, isOldPin),
-      phoneOffer('quiet'),
-      button(t('pin.other'), chooseUser, 'quiet'),
-    );
+    return noPinNow(refusal, () => signIn(local), phoneOffer('quiet'), button(t('pin.other'), chooseUser, 'quiet'));
 
   const {
     why,
@@ -289,7 +289,6 @@ async function signIn(local, isOldPin = false) {
   showWaiting(
     t('pin.title', { name: local.name }),
     ...why,
-    (isOldPin || local.unfinished) && h('p', { class: 'warn' }, isOldPin ? t('pin.old') : t('pin.new')),
     pinForm({ ...local, submit }, attempt),
     ...more,
     button(t('pin.other'), chooseUser, 'quiet'),
@@ -415,8 +414,7 @@ async function afterMoving(local, pin, then) {
     : {};
   if (no_shares || (!moves && !needsRenewal(local))) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
-    // A verifier that moves devices knows both versions of the proof.
-    const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen, chosen !== pin).catch(() => null);
+    const next = await succeed(local, code, '', chosen, chosen !== pin).catch(() => null);
     if (
       next &&
       (await fetchPermit(next).then(
@@ -482,8 +480,10 @@ const pinFor = (local, submit, purpose, then) =>
 /** @param {Local} local @param {unknown} refusal @returns {Promise<void>} */
 async function deviceIsOut(local, refusal) {
   // Another tab may have replaced it.
-  const stored = (await locals()).find(({ user }) => user === local.user);
-  if (stored && stored.identity !== local.identity) return signIn(stored);
+  const replacement = async () =>
+    (await locals()).find(({ user, identity }) => user === local.user && identity !== local.identity);
+  const stored = await replacement();
+  if (stored) return signIn(stored);
 
   const askToForget = () =>
     show(
@@ -502,21 +502,24 @@ async function deviceIsOut(local, refusal) {
     button(t('pin.other'), chooseUser, 'quiet'),
     button(t('gone.forget'), askToForget, 'quiet'),
   );
+  void watch(byId('title'), async () => (await replacement()) && (approving ? welcome : start));
 }
 
 /** Shows what happened since the last login, if anything. @param {Accepted} accepted @param {() => unknown} then */
 function news({ wrong, new_devices, changed_pins }, then) {
-  const lines = new_devices.map(({ identity, label, enrolled_at }) => {
+  if (!wrong && !new_devices.length) return then();
+  const describe = (/** @type {Device} */ { identity, label, enrolled_at }) => {
     const values = { label, time: when(enrolled_at) };
-    return changed_pins?.includes(identity) ? t('news.pin', values) : t('news.device', values);
-  });
-  if (wrong) lines.unshift(t('news.wrong', { count: wrong }));
-  if (!lines.length) return then();
-  return show(
-    t('news.title'),
-    ...lines.map(p),
-    button(t('continue'), then, 'main'),
-    button(t('news.not-me'), home, 'quiet'),
+    return p(changed_pins?.includes(identity) ? t('news.pin', values) : t('news.device', values));
+  };
+  return showOnce(() =>
+    show(
+      t('news.title'),
+      wrong > 0 && p(t('news.wrong', { count: wrong })),
+      ...new_devices.map(describe),
+      button(t('continue'), then, 'main'),
+      button(t('news.not-me'), home, 'quiet'),
+    ),
   );
 }
 
@@ -772,7 +775,8 @@ async function account(mine) {
   if (!local) return (await hasLostKeys()) ? call('sign-out', {}).then(home) : signOut(null);
 
   const inHand = mine.devices.find(({ identity }) => identity === mine.device);
-  if (inHand && inHand.label !== local.label) await rememberLabel(inHand);
+  // An earlier release did not store the device's name.
+  if (inHand) await amend(local, { label: inHand.label });
 
   const withPin = (/** @type {() => unknown} */ view) => belowAccount(withPermit(local, view));
   const row = (/** @type {Device} */ device) => {
@@ -789,7 +793,10 @@ async function account(mine) {
     button(
       t('add.title'),
       withPin(() =>
-        codeFor(local, { to: 'add-device' }, t('add.title'), t('add.why'), t('add.how', { site: location.host })),
+        codeFor(local, { to: 'add-device' }, t('add.why'), () => [
+          t('add.title'),
+          t('add.how', { site: location.host }),
+        ]),
       ),
       'main',
     ),
@@ -826,13 +833,13 @@ function returnToAccount() {
 
 /** @param {Local} local @param {Taker[]} takers */
 function password(local, takers) {
-  const get = async (/** @type {Taker} */ { id, name }, /** @type {string} */ how) => {
+  const get = async (/** @type {Taker} */ { id, name }, /** @type {() => string} */ how) => {
     const wanted = { to: 'get-password', application: id };
     if (is(await refusalOf(local, wanted), 'not-allowed')) return notAllowed(name ?? id);
-    return codeFor(local, wanted, t('otp.title'), t('otp.why', { application: name ?? id }), how);
+    return codeFor(local, wanted, t('otp.why', { application: name ?? id }), () => [t('otp.title'), how()]);
   };
-  const named = (/** @type {Taker} */ one) => get(one, t('otp.for', { application: one.name ?? one.id }));
-  if (takers.length === 1) return takers[0].form ? named(takers[0]) : get(takers[0], t('otp.how'));
+  const named = (/** @type {Taker} */ one) => get(one, () => t('otp.for', { application: one.name ?? one.id }));
+  if (takers.length === 1) return takers[0].form ? named(takers[0]) : get(takers[0], () => t('otp.how'));
   return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => named(one))), back(home));
 }
 
@@ -866,7 +873,7 @@ function changePin(local, label) {
     const invited = await call('invitation', { code });
     if (invited.no_shares) return show(t('move.later'), p(t('change.outage')), back(home));
     const finish = async (/** @type {string} */ pin) => {
-      const next = await succeed(local, { ...invited, code }, label, pin, true).catch((error) =>
+      const next = await succeed(local, code, label, pin, true).catch((error) =>
         is(error, 'unknown-code') ? null : Promise.reject(error),
       );
       if (!next) return tooLate();
@@ -899,16 +906,19 @@ function changePin(local, label) {
   );
 }
 
-/** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} why @param {string} how */
-function codeFor(local, purpose, title, why, how) {
+/** @param {Local} local @param {Purpose} purpose @param {string} why @param {() => [title: string, how: string]} texts */
+function codeFor(local, purpose, why, texts) {
   const present = async (/** @type {Accepted} */ { code, qr }) => {
     const [shown, end] = [showCode(code), Date.now() + CODE_LIFE];
     await refresh();
-    show(title, qr && qrCode(qr, t('add.qr')), shown, p(how), button(t('done'), home, 'main'));
-    void (qr ? watchCode(shown, end) : watchPassword(shown, code, end));
+    showOnce(() => {
+      const [title, how] = texts();
+      show(title, qr && qrCode(qr, t('add.qr')), shown, p(how), button(t('done'), home, 'main'));
+    });
+    void watchCode(shown, end, qr ? null : code);
   };
   show(
-    title,
+    texts()[0],
     p(why),
     p(t('pin.first')),
     pinFor(local, t('continue'), () => purpose, present),
@@ -919,23 +929,21 @@ function codeFor(local, purpose, title, why, how) {
 /** @param {string} title @param {string} [more] */
 const codeIsOver = (title, more) => () => show(title, more && p(more), button(t('done'), home, 'main'));
 
-/** Says when the code for another device has been used or has expired. @param {Node} shown @param {number} end */
-function watchCode(shown, end) {
+/** Takes a password, or the code for another device, off the screen when it ends. @param {Node} shown @param {number} end @param {?string} password */
+function watchCode(shown, end, password) {
   const before = context.account;
   return watch(shown, async () => {
-    /** @type {?Context} */
-    const now = await call('context', {}).catch(() => null);
-    // Somebody else may have signed in at another tab.
-    const devices = now?.account?.device === before?.device ? now?.account?.devices : [];
-    const added = devices?.find(({ identity }) => before?.devices.every((known) => known.identity !== identity));
+    /** @type {Context} */
+    const { account } = await call('context', {}).catch(() => context);
+    // At another tab, the person has signed out or somebody else has signed in, which withdraws the code.
+    if (account?.device !== before?.device) return home;
+    if (password) return (Date.now() > end || (await hasEnded('password', password))) && codeIsOver(t('otp.over'));
+
+    const added = account?.devices.find(({ identity }) => before?.devices.every((one) => one.identity !== identity));
     if (added) return codeIsOver(t('add.used', { label: added.label }), t('add.check'));
     return Date.now() > end && codeIsOver(t('add.expired'));
   });
 }
-
-/** @param {Node} shown @param {string} code @param {number} end */
-const watchPassword = (shown, code, end) =>
-  watch(shown, async () => (Date.now() > end || (await hasEnded('password', code))) && codeIsOver(t('otp.over')));
 
 /** @param {?string} logout */
 async function signOut(logout) {

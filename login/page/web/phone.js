@@ -1,7 +1,20 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
 // A terminal of the device grant is approved in the same views, and takes no digits.
 import { call, hasEnded, locals } from './device.js';
-import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCode, t, watch } from './view.js';
+import {
+  button,
+  describeBrowser,
+  digitsForm,
+  h,
+  listed,
+  p,
+  qrCode,
+  show,
+  showCode,
+  showOnce,
+  t,
+  watch,
+} from './view.js';
 
 /**
  * @typedef {{ code: string, application: string, needs?: string, isTerminal: boolean }} Screen A screen that this phone is about to sign in.
@@ -30,14 +43,16 @@ export async function usePhone(request, then, leave) {
   const instead = (/** @type {() => unknown} */ view) => () => call('decline', { code }).then(view, view);
 
   const shown = showCode(code);
-  show(
-    t('phone.use'),
-    qrCode(qr, t('phone.qr')),
-    shown,
-    p(t('phone.how', { site: location.host })),
-    digitsForm(t('phone.digits'), DIGITS, confirm),
-    button(t('phone.again'), instead(again), 'quiet'),
-    button(t('back'), instead(leave), 'quiet'),
+  showOnce(() =>
+    show(
+      t('phone.use'),
+      qrCode(qr, t('phone.qr')),
+      shown,
+      p(t('phone.how', { site: location.host })),
+      digitsForm(t('phone.digits'), DIGITS, confirm),
+      button(t('phone.again'), instead(again), 'quiet'),
+      button(t('back'), instead(leave), 'quiet'),
+    ),
   );
   void watch(shown, async () => !isUsed && (await hasEnded('phone', code)) && showOver);
 }
@@ -87,11 +102,13 @@ function powersOf({ stays, days, scopes = [], roles, apis = [] }) {
 
 /** On the phone, after the PIN. @param {string} digits @param {() => unknown} leave */
 export function showDigits(digits, leave) {
-  show(
-    t('approve.digits'),
-    showCode(digits),
-    h('p', { class: 'warn' }, t('approve.secret')),
-    button(t('done'), leave, 'main'),
+  showOnce(() =>
+    show(
+      t('approve.digits'),
+      showCode(digits),
+      h('p', { class: 'warn' }, t('approve.secret')),
+      button(t('done'), leave, 'main'),
+    ),
   );
 }
 
@@ -105,8 +122,8 @@ export async function recallApproval(code, error, leave) {
 
   for (const { device } of await locals()) {
     const { approved } = await call('own-approval', { code, device }).catch((failure) => {
-      // Without an answer, nobody can call the code mistyped. A verifier of 0.9.0 does not know this call.
-      throw error.message === 'no-verdict' || failure.message === 'not-found' ? error : failure;
+      // Without an answer, nobody can call the code mistyped.
+      throw error.message === 'no-verdict' ? error : failure;
     });
     if (approved?.terminal) return showSignedIn(approved.application, leave);
     if (approved) return show(t('approve.already'), p(t('approve.lost')), button(t('done'), leave, 'main'));

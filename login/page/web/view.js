@@ -1,7 +1,10 @@
 // Words and building blocks. Everything becomes a text node, so a name is never parsed as markup.
 import { Refusal, fetchChecked } from './device.js';
 
-/** @typedef {Node | string | false | null | undefined} Part */
+/**
+ * @import { Local } from './device.js'
+ * @typedef {Node | string | false | null | undefined} Part
+ */
 
 const root = document.documentElement;
 const BUILT_IN = (root.dataset.languages ?? '').split(' ');
@@ -100,6 +103,9 @@ export const p = (text) => h('p', {}, text);
 
 const message = () => h('p', { id: 'message', role: 'alert', 'aria-live': 'assertive' });
 
+/** Draws the current view again, if it came from `showOnce`. @type {(() => void) | null} */
+export let redraw = null;
+
 /** Shows one view, and moves the focus to its input or its heading. @param {string} title @param {Part[]} parts */
 export function show(title, ...parts) {
   const heading = h('h1', { id: 'title', tabindex: '-1' }, title);
@@ -107,9 +113,18 @@ export function show(title, ...parts) {
   view.replaceChildren(...h('div', {}, heading, ...parts).childNodes);
   if (!byId('message')) view.append(message());
   document.title = `${title} · ${byId('site').textContent}`;
-  /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus({ preventScroll: true });
-  // The input may be far below the heading, and the last view may have been scrolled.
+  redraw = null;
+
+  // A view opens at its heading, so that it is read from the start. Nobody should type into a field that they cannot see.
   scrollTo(0, 0);
+  const input = /** @type {?HTMLElement} */ (view.querySelector('[data-first]'));
+  (input && input.getBoundingClientRect().bottom <= innerHeight ? input : heading).focus({ preventScroll: true });
+}
+
+/** Shows a view with something that the verifier says only once, so that it outlasts a change of language. @param {() => void} draw */
+export function showOnce(draw) {
+  draw();
+  redraw = () => showOnce(draw);
 }
 
 /** @type {(error: unknown) => unknown} */
@@ -143,6 +158,7 @@ function complain(error) {
   input?.focus();
   // On a small screen, the message may have pushed the button out of view.
   input?.form?.scrollIntoView({ block: 'nearest' });
+  byId('message').scrollIntoView({ block: 'nearest' });
 }
 
 /** @param {string} label @param {() => unknown} action @param {'main' | 'quiet' | ''} [kind] */
@@ -157,15 +173,15 @@ export function button(label, action, kind = '') {
 export const tick = (box, text) => h('label', { class: 'tick' }, box, text);
 
 /**
- * While a code is on the screen, asks `look` from time to time. That returns the view to show instead, or nothing.
+ * While `shown` is on the screen, asks `look` from time to time. That returns the view to show instead, or nothing.
  * @param {Node} shown @param {() => Promise<(() => unknown) | false | undefined>} look
  */
 export async function watch(shown, look) {
   while (shown.isConnected) {
     await new Promise((done) => setTimeout(done, LOOK_EVERY));
     const next = shown.isConnected && !document.hidden && (await look());
-    // A running action may be the very one that has used the code.
-    if (next && shown.isConnected && !root.classList.contains('busy')) next();
+    // `act` yields to a running action, which may be the very one that has used the code.
+    if (next && shown.isConnected) await act(next);
   }
 }
 
@@ -221,11 +237,11 @@ function limit(input, digits, mistake) {
 
 /**
  * One real input, so that pasting and password managers work. A PIN of the wrong length is not sent, so it costs no try.
- * @param {{ name: string, digits: number, submit: string, isNew?: boolean }} about
+ * @param {{ name: string, digits: number, submit: string, isNew?: boolean } & Partial<Local>} about
  * @param {(pin: string) => unknown} action
  * @param {Part[]} more
  */
-export function pinForm({ name, digits, submit, isNew }, action, ...more) {
+export function pinForm({ name, digits, submit, isNew, isOldPin, unfinished, isLastAttempt }, action, ...more) {
   const autocomplete = isNew ? 'new-password' : 'current-password';
   const inputmode = matchMedia('(pointer: coarse)').matches ? 'none' : 'numeric';
   const input = h('input', { ...FIRST, type: 'password', inputmode, autocomplete });
@@ -234,8 +250,10 @@ export function pinForm({ name, digits, submit, isNew }, action, ...more) {
   const keys = [...'1234567890⌫'].map((sign) => {
     const key = h('button', { type: 'button', 'aria-label': sign === '⌫' ? t('pin.delete') : sign }, sign);
     key.onclick = () => {
-      input.value = sign === '⌫' ? input.value.slice(0, -1) : (input.value + sign).slice(0, digits);
-      input.dataset.overrun = '';
+      // With a keyboard's events, a tap is under the same limit.
+      input.dispatchEvent(new Event('beforeinput'));
+      input.value = sign === '⌫' ? input.value.slice(0, -1) : input.value + sign;
+      input.dispatchEvent(new Event('input'));
     };
     return key;
   });
@@ -247,7 +265,10 @@ export function pinForm({ name, digits, submit, isNew }, action, ...more) {
   };
   const owner = h('input', { hidden: '', autocomplete: 'username', value: name });
   const pad = h('div', { class: 'pad' }, ...keys);
-  return form(submit, take, owner, h('label', {}, t('pin.label', { digits }), input), message(), pad, ...more);
+  const field = h('label', {}, t('pin.label', { digits }), input);
+  const hints = [isOldPin ? t('pin.old') : unfinished && t('pin.new'), isLastAttempt && t('pin.last')];
+  const warnings = hints.map((hint) => hint && h('p', { class: 'warn' }, hint));
+  return form(submit, take, owner, ...warnings, field, message(), pad, ...more);
 }
 
 /** Leaves the page by a POST. @param {string} action @param {string} name @param {string} value */
