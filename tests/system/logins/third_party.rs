@@ -76,6 +76,11 @@ fn the_page_ends_a_stolen_device_in_one_act_and_keeps_two_people_apart() {
 }
 
 #[test]
+fn however_a_person_uses_a_browser_that_ends_the_last_persons_sessions_there() {
+    in_a_browser(&LoginInstance::start(), "shared-browser");
+}
+
+#[test]
 fn the_console_ends_a_stolen_device_and_lists_those_that_need_review() {
     at_the_console("review", |_| String::new());
 }

@@ -67,11 +67,11 @@ pub(super) enum SignInEvidence {
 /// Who has typed the PIN, where, and when.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct ApprovalRecord {
-    user: UserId,
+    pub(super) user: UserId,
     device: DeviceId,
     began: Seconds,
     /// The session that its approval has.
-    sid: SessionId,
+    pub(super) sid: SessionId,
 }
 
 impl AuthorizationRequest {

@@ -242,15 +242,15 @@ impl LoginContext<'_> {
         Ok(digits)
     }
 
-    /// Takes the digits at the screen, and returns the value for [`Self::continue_to_app`]. The attempt is durable before the
-    /// digits are compared.
+    /// Takes the digits at the screen, and returns the values for [`Self::continue_to_app`] and for
+    /// [`BrowserCookies::last_sign_in`]. The attempt is durable before the digits are compared.
     pub fn confirm_digits(
         &self,
         packed: &str,
         browser: &BrowserCookies,
         code: &SecretText,
         digits: &SecretText,
-    ) -> Result<String> {
+    ) -> Result<(String, SecretText)> {
         // Only the browser that asked for the code may enter the digits. Somebody who has seen both must not use them
         // for a request of their own.
         self.unpack_request(packed, browser)?;
@@ -276,15 +276,20 @@ impl LoginContext<'_> {
         }
 
         let is_right = constant_time_eq(&wanted, &self.hash_of_digits(&pending, digits));
-        match MAX_ATTEMPTS - screen.tries {
-            left @ 1.. if !is_right => Err(LoginRefusal::WrongDigits { left }.into()),
-            // The row is taken before `is_right` is read, so the last wrong guess ends the code too.
-            _ if self.store.take_pending(&pending.hash)? && is_right => Ok(self.pack_onward(
-                packed,
-                &SignInEvidence::Once(record, SessionlessApproval::Phone),
-            )),
-            _ => Err(LoginRefusal::UnknownPhoneCode.into()),
+        let left = MAX_ATTEMPTS - screen.tries;
+        if !is_right && left > 0 {
+            return Err(LoginRefusal::WrongDigits { left }.into());
         }
+        // The row is taken before `is_right` is read, so the last wrong guess ends the code too.
+        if !self.store.take_pending(&pending.hash)? || !is_right {
+            return Err(LoginRefusal::UnknownPhoneCode.into());
+        }
+
+        let cookie = self.with_user_locks(record.user, self.displaced_user(browser)?, |_| {
+            self.hand_browser_to(browser, record.user, None, Some(record.sid))
+        })?;
+        let evidence = SignInEvidence::Once(record, SessionlessApproval::Phone);
+        Ok((self.pack_onward(packed, &evidence), cookie))
     }
 
     /// The API that a screen needs. If its application may no longer call that API, the code is of no use.

@@ -83,24 +83,25 @@ impl LoginContext<'_> {
         goes_onward: bool,
         success: &mut SuccessfulLogin,
     ) -> Result<()> {
+        let user = who.user().id;
+        let device = who.device().identity;
         let accepted = &mut success.accepted;
+        let mut standalone = None;
+
         match purpose {
             PinPurpose::SignIn { request } => {
                 let (cookie, session) = self.begin_session(&who, browser)?;
                 success.session = Some(cookie);
-                success.last_sign_in = Some(self.last_sign_in_cookie(&who));
-                let Some(request) = request else {
-                    return Ok(());
-                };
 
                 // A code lasts a minute, so it must wait until the person has read the notices.
                 let has_notices = accepted.wrong > 0 || !accepted.new_devices.is_empty();
-                if goes_onward
+                if let Some(request) = request
+                    && goes_onward
                     && !has_notices
                     && let Some(back) = self.grant_with_sign_in(request, browser, who, session)?
                 {
                     accepted.redirect = Some(back.url());
-                } else {
+                } else if let Some(request) = request {
                     accepted.onward =
                         Some(self.pack_onward(request, &SignInEvidence::Session(session)));
                 }
@@ -143,10 +144,14 @@ impl LoginContext<'_> {
             }
             PinPurpose::Approve { code } => accepted.code = self.approve_screen(code, who)?,
             PinPurpose::Sign { request, signature } => {
-                accepted.onward = Some(self.accept_signature(request, browser, signature, who)?)
+                let (onward, sid) = self.accept_signature(request, browser, signature, who)?;
+                accepted.onward = Some(onward);
+                standalone = Some(sid);
             }
         }
 
+        success.last_sign_in =
+            Some(self.hand_browser_to(browser, user, Some(device), standalone)?);
         Ok(())
     }
 

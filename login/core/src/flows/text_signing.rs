@@ -12,7 +12,7 @@ use super::pin::LoginInProgress;
 use crate::access::{AccessFlow, RecognisedDevice};
 use crate::applications::FormParams;
 use crate::events::LoginEventKind;
-use crate::ids::UserId;
+use crate::ids::{SessionId, UserId};
 use crate::name_normalisation::{first_invisible, is_blank};
 use crate::records::{AuthorizationDetail, SessionlessApproval};
 use crate::{BrowserCookies, LoginContext, LoginRefusal, OAuthErrorCode, Result};
@@ -77,14 +77,14 @@ impl LoginContext<'_> {
         }
     }
 
-    /// Uses the request up, and returns the value for [`Self::continue_to_app`].
+    /// Uses the request up, and returns the value for [`Self::continue_to_app`] and the signature's session.
     pub(super) fn accept_signature(
         &self,
         packed: &str,
         browser: &BrowserCookies,
         signature: &str,
         who: RecognisedDevice<'_, '_>,
-    ) -> Result<String> {
+    ) -> Result<(String, SessionId)> {
         let (app, request) = self.unpack_request(packed, browser)?;
         let [detail] = self.claims_to_sign(&request)?.authorization_details;
         let admitted = who.enter(app, AccessFlow::Sign)?;
@@ -99,10 +99,9 @@ impl LoginContext<'_> {
 
         admitted.record_event(LoginEventKind::Signed)?;
         let via = SessionlessApproval::Signed(detail, signature.to_owned());
-        Ok(self.pack_onward(
-            packed,
-            &SignInEvidence::Once(self.record_approval(&admitted)?, via),
-        ))
+        let record = self.record_approval(&admitted)?;
+        let onward = self.pack_onward(packed, &SignInEvidence::Once(record, via));
+        Ok((onward, record.sid))
     }
 
     /// Uses the request up without a signature, and returns the value for [`Self::continue_to_app`].

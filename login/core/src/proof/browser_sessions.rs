@@ -14,6 +14,9 @@ use crate::secrets::MacLabel;
 use crate::store::SessionSelector;
 use crate::{Error, LoginContext, LoginRefusal, Result, Seconds, SecretText, none_if_refused};
 
+/// The cookie that names them goes with every request.
+const MAX_REMEMBERED_SESSIONS: usize = 20;
+
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
 pub struct BrowserCookies {
@@ -21,7 +24,7 @@ pub struct BrowserCookies {
     /// each.
     pub marks: Vec<SecretText>,
     pub session: Option<SecretText>,
-    /// Says who signed in last. It grants nothing, and outlasts the browser's restart, as an application's cookie may.
+    /// Says who last signed in or typed a PIN. It grants nothing, and outlasts the browser's restart, as an application's cookie may.
     pub last_sign_in: Option<SecretText>,
 }
 
@@ -29,8 +32,13 @@ pub struct BrowserCookies {
 #[derive(serde::Serialize, serde::Deserialize)]
 struct LastSignIn {
     user: UserId,
-    device: DeviceId,
+    /// The user's device in this browser, and the time of its last PIN. A phone that signs the browser in is not that
+    /// device, because the phone's own sessions are elsewhere.
+    device: Option<DeviceId>,
     at: Seconds,
+    /// The sessions that the user has begun here by phone or with a signature, newest first.
+    #[serde(default)]
+    standalone: Vec<SessionId>,
 }
 
 /// A session that has not ended, though it may have run out.
@@ -120,7 +128,7 @@ impl LoginContext<'_> {
     }
 
     /// The person signs out of this browser. That ends all of the device's browser sessions, also those whose cookies
-    /// went when the browser was closed.
+    /// went when the browser was closed, and the codes that it has shown.
     pub fn sign_out(&self, browser: &BrowserCookies) -> Result<()> {
         let end = |_: &UserLock<'_, '_>, CookieSession { user, sid, device }| {
             self.end_session(user, sid, device)?;
@@ -188,55 +196,77 @@ impl LoginContext<'_> {
         })
     }
 
-    /// Returns the new cookie. The same device continues the browser's session, and any other ends it. The caller has
-    /// the locks of both users.
+    /// Returns the new cookie. The same device continues the browser's session.
     pub(crate) fn begin_session(
         &self,
         who: &RecognisedDevice<'_, '_>,
         browser: &BrowserCookies,
     ) -> Result<(SecretText, SessionId)> {
         let before = self.cookie_session(browser)?;
+        let own = before.filter(|session| session.device == who.device().identity);
+        who.issue_session(own.map(|session| session.sid))
+    }
 
-        // A closed browser forgets its session's cookie, and may keep those of the applications. Later sessions stay,
-        // or a copy of the cookie could end them for ever.
-        if let Some(LastSignIn { user, device, at }) = self.last_sign_in(browser)
-            && device != who.device().identity
-            && before.is_none_or(|session| session.user == user)
+    /// However a person signs in or approves, that ends what the last person has in this browser. So every correct PIN
+    /// comes here with its `device`, and a sign-in by phone without one. `standalone` is the session that the person's
+    /// phone or signature has begun.
+    ///
+    /// Returns the new value of [`BrowserCookies::last_sign_in`]. The caller has the locks of `user` and of
+    /// [`Self::displaced_user`].
+    pub(crate) fn hand_browser_to(
+        &self,
+        browser: &BrowserCookies,
+        user: UserId,
+        device: Option<DeviceId>,
+        standalone: Option<SessionId>,
+    ) -> Result<SecretText> {
+        // A user's new device displaces their earlier one too, since the cookies can name only one.
+        let displaces = |other_user: UserId, other_device: DeviceId| {
+            other_user != user || device.is_some_and(|own| own != other_device)
+        };
+        if let Some(session) = self.cookie_session(browser)?
+            && displaces(session.user, session.device)
         {
-            self.store
-                .end_sessions(SessionSelector::InBrowser(user, device, at + 1))?;
+            self.end_session(session.user, session.sid, session.device)?;
         }
 
-        match before {
-            Some(before) if before.device == who.device().identity => {
-                who.issue_session(Some(before.sid))
+        let mut next = LastSignIn {
+            user,
+            device,
+            at: self.now,
+            standalone: Vec::from_iter(standalone),
+        };
+
+        // A closed browser forgets its session's cookie, and may keep those of the applications.
+        if let Some(last) = self.last_sign_in(browser) {
+            match last.device {
+                // Later sessions stay, or a copy of the cookie could end them for ever.
+                Some(other) if displaces(last.user, other) => self
+                    .store
+                    .end_sessions(SessionSelector::InBrowser(last.user, other, last.at + 1))?,
+                Some(_) if device.is_none() => (next.device, next.at) = (last.device, last.at),
+                _ => {}
             }
-            Some(CookieSession { user, sid, device }) => {
-                self.end_session(user, sid, device)?;
-                who.issue_session(None)
+
+            for sid in last.standalone {
+                if last.user == user {
+                    next.standalone.push(sid);
+                } else {
+                    self.end_session_by_id(last.user, sid)?;
+                }
             }
-            None => who.issue_session(None),
         }
+
+        next.standalone.truncate(MAX_REMEMBERED_SESSIONS);
+        let key = &self.settings.key;
+        let packed = key.pack(MacLabel::LastSignIn, &next, Seconds::MAX);
+        Ok(SecretText(packed))
     }
 
     /// The user whom another's sign-in at this browser signs out.
     pub(crate) fn displaced_user(&self, browser: &BrowserCookies) -> Result<Option<UserId>> {
         let signed_in = self.cookie_session(browser)?.map(|session| session.user);
         Ok(signed_in.or_else(|| Some(self.last_sign_in(browser)?.user)))
-    }
-
-    /// The value of [`BrowserCookies::last_sign_in`] for a sign-in at this moment.
-    pub(crate) fn last_sign_in_cookie(&self, who: &RecognisedDevice<'_, '_>) -> SecretText {
-        let last = LastSignIn {
-            user: who.user().id,
-            device: who.device().identity,
-            at: self.now,
-        };
-        SecretText(
-            self.settings
-                .key
-                .pack(MacLabel::LastSignIn, &last, Seconds::MAX),
-        )
     }
 
     fn last_sign_in(&self, browser: &BrowserCookies) -> Option<LastSignIn> {

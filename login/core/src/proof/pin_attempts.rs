@@ -62,7 +62,7 @@ pub struct SuccessfulLogin {
     pub accepted: PinAcceptedResponse,
     /// The browser's new session.
     pub session: Option<SecretText>,
-    /// With a session, the new value of [`crate::BrowserCookies::last_sign_in`].
+    /// The new value of [`crate::BrowserCookies::last_sign_in`].
     pub last_sign_in: Option<SecretText>,
     /// A device was added or removed, so the D-TAs and the outbox have work.
     pub devices_changed: bool,

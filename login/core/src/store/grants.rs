@@ -33,7 +33,8 @@ pub(crate) enum CodeSelector<'a> {
 pub(crate) enum SessionSelector<'a> {
     One(UserId, SessionId),
     OnDevice(UserId, DeviceId),
-    /// The sessions of a device's browser that began before this time. Screens and terminals that it approved stay.
+    /// The sessions of a device's browser that began before this time, and the codes and passwords that it had shown by
+    /// then. Screens and terminals that it approved stay.
     InBrowser(UserId, DeviceId, Seconds),
     /// The sessions of a few users. The list must not be empty.
     OfUsers(&'a [UserId]),
@@ -234,6 +235,10 @@ impl LoginStore<'_> {
                 end("user = ?1", "device = ?2", &[&user, &device])
             }
             SessionSelector::InBrowser(user, device, before) => {
+                let sql =
+                    "DELETE FROM invitation WHERE user = ?1 AND made_by = ?2 AND made_at < ?3";
+                self.run(sql, &[&user, &InvitedBy::Device(device), &before])?;
+
                 let apart = SessionId::STANDALONE_PREFIX;
                 let filter = format!("device = ?2 AND began < ?3 AND sid NOT LIKE '{apart}%'");
                 end("user = ?1", &filter, &[&user, &device, &before])

@@ -224,8 +224,15 @@ impl LoginFixture {
 
     /// A screen that waits for a phone: its request, its browser, and its code.
     pub(super) fn screen(&self, app: &str) -> Result<(String, BrowserCookies, SecretText)> {
-        let browser = new_browser();
-        let request = self.request(&browser, app, &[])?;
+        self.screen_in(new_browser(), app)
+    }
+
+    fn screen_in(
+        &self,
+        browser: BrowserCookies,
+        app: &str,
+    ) -> Result<(String, BrowserCookies, SecretText)> {
+        let request = self.request(&browser, app, &[("prompt", "login")])?;
         // Each is in a network of its own, where no other screen has used up the codes.
         let address = format!("2001:db8:{}::1", crate::random::<2>());
         let (code, _) = self
@@ -235,16 +242,26 @@ impl LoginFixture {
     }
 
     pub(super) fn approve_a_screen(&self, phone: &TestPhone, app: &str) -> Result<UnfetchedCode> {
-        let (request, browser, code) = self.screen(app)?;
+        self.approve_this_screen(new_browser(), phone, app)
+    }
+
+    pub(super) fn approve_this_screen(
+        &self,
+        browser: BrowserCookies,
+        phone: &TestPhone,
+        app: &str,
+    ) -> Result<UnfetchedCode> {
+        let (request, mut browser, code) = self.screen_in(browser, app)?;
         let purpose = PinPurpose::Approve { code: code.clone() };
         let digits = self
             .type_pin(phone, RIGHT_PIN, purpose)?
             .accepted
             .code
             .unwrap();
-        let onward = self
+        let (onward, last_sign_in) = self
             .login()
             .confirm_digits(&request, &browser, &code, &digits)?;
+        browser.last_sign_in = Some(last_sign_in);
         Ok(UnfetchedCode { onward, browser })
     }
 

@@ -124,6 +124,7 @@ fn a_forged_approval_gets_no_code() {
             .login()
             .confirm_digits(&at_shop, &screen, &code, &digits)
             .unwrap()
+            .0
     };
     let onward = |genuine: &str, request: &str, changes: Value| {
         let forged = repacked(&fixture, MacLabel::Onward, genuine, |value| {

@@ -86,6 +86,7 @@ pub(super) struct ModelGrant {
     /// When it began, a rule allowed its application that API's scope for its user.
     pub(super) has_the_scope: bool,
     pub(super) is_invitation: bool,
+    pub(super) is_password: bool,
     /// The member of the help desk who made it.
     pub(super) member: Option<usize>,
     /// Whether that member made it as an administrator.
@@ -220,13 +221,13 @@ impl AccessModel {
         self.end_grants(|grant| grant.session == Some(sid) && !grant.is_offline);
     }
 
-    /// Ends the sessions of a device's browser that began before this time.
+    /// Ends the sessions of a device's browser that began before this time, and the codes that it had shown.
     pub(super) fn log_out_browser(&mut self, device: usize, before: Seconds) {
         self.end_cookies(|session| session.device == device && session.began < before);
         self.end_grants(|grant| {
             grant.device == Some(device)
                 && !grant.is_offline
-                && grant.session.is_some()
+                && (grant.session.is_some() || grant.is_invitation || grant.is_password)
                 && grant.began < before
         });
     }

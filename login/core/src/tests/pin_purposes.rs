@@ -109,7 +109,7 @@ fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
 
     let code = new_code().unwrap();
     let sessions = fixture.count_rows("session");
-    let onward = confirm(&code, &approve(&code, RIGHT_PIN).unwrap()).unwrap();
+    let (onward, _) = confirm(&code, &approve(&code, RIGHT_PIN).unwrap()).unwrap();
     assert!(
         fixture
             .login()

@@ -1069,16 +1069,13 @@ impl ModelComparison {
 
     fn password(&mut self, device: usize, app: usize) -> Option<()> {
         let password = self.world.password(&self.phones[device], APPS[app]);
-        let grant = self.grant(device, app);
+        let grant = ModelGrant {
+            is_password: true,
+            ..self.grant(device, app)
+        };
         let password = self.typed(device, password, self.model.may_enter(grant.user, app))?;
-        for thing in self
-            .credentials
-            .iter()
-            .filter(|thing| matches!(thing.kind, HeldCredentialKind::Password(_)))
-        {
-            let earlier = &mut self.model.grants[thing.grant];
-            earlier.has_ended |= earlier.device == Some(device);
-        }
+        self.model
+            .end_grants(|grant| grant.is_password && grant.device == Some(device));
         self.made(grant, 5 * MINUTE, HeldCredentialKind::Password(password));
         Some(())
     }

@@ -1,11 +1,14 @@
 //! The list of where a user is signed in. `random_scenarios` tests what ends with each entry.
 
-use super::fixture::{RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal};
+use serde_json::json;
+
+use super::fixture::{PASSWORD, RIGHT_PIN, SIGN_IN, assert_error_contains, assert_refusal};
 use super::flow_helpers::{app, full_instance, new_browser, text};
 use crate::api::PinPurpose;
 use crate::api::SessionKind::{Application, Browser, Screen, Terminal};
 use crate::help_desk::HelpDeskChange;
-use crate::{DAY, HOUR, LoginRefusal, MINUTE};
+use crate::secrets::MacLabel;
+use crate::{DAY, HOUR, LoginRefusal, MINUTE, Seconds, SecretText};
 
 #[test]
 fn a_person_sees_each_kind_of_session_and_ends_only_their_own() {
@@ -333,4 +336,72 @@ fn the_next_persons_sign_in_ends_the_sessions_from_before_the_browser_was_closed
     login
         .ensure_no_other_user(&browser, emil.name.user())
         .unwrap();
+}
+
+#[test]
+fn one_persons_pins_and_phone_end_nothing_of_theirs_and_the_next_person_ends_it_all() {
+    let fixture = full_instance();
+    let [dora, emil] = ["dora", "emil"].map(|name| fixture.enrol_user(name, &[]));
+    let phone = fixture.add_device(&dora);
+    let on_the_phone = fixture.tokens(&fixture.sign_in(&phone), "wiki", "openid");
+
+    let mut browser = new_browser();
+    fixture.sign_in_at(&mut browser, &dora).unwrap();
+    let mut here = vec![fixture.tokens(&browser, "wiki", "openid")];
+    let mut codes = Vec::new();
+    for (purpose, app) in [(PinPurpose::AddDevice, "shop"), (PASSWORD, "wiki")] {
+        fixture.advance_clock(1);
+        let typed = fixture.type_pin_at(&browser, &dora, RIGHT_PIN, purpose);
+        let typed = typed.unwrap();
+        browser.last_sign_in = typed.last_sign_in;
+        codes.extend(typed.accepted.code);
+
+        let approved = fixture.approve_this_screen(browser, &phone, app).unwrap();
+        let login = fixture.login();
+        let code = approved.code(&login).unwrap();
+        here.push(login.exchange_code_as(app, &code).unwrap());
+        browser = approved.browser;
+    }
+
+    let elsewhere = fixture.sign_in(&phone);
+    let what_works = || {
+        let login = fixture.login();
+        let mut works = Vec::from_iter(here.iter().map(|one| login.claims_for(one).is_ok()));
+        works.push(login.read_invitation(&codes[0]).is_ok());
+        works.push(login.is_password_open(&elsewhere, &codes[1]).unwrap());
+        works
+    };
+    assert_eq!(what_works(), [true; 5]);
+
+    // The browser is closed, and a wrong PIN displaces nobody.
+    browser.session = None;
+    let wrong = fixture.type_pin_at(&browser, &emil, 1, SIGN_IN);
+    assert_refusal(wrong, LoginRefusal::WrongPin { left: 2 });
+    assert_eq!(what_works(), [true; 5]);
+
+    fixture.approve_this_screen(browser, &emil, "shop").unwrap();
+    assert_eq!(what_works(), [false; 5]);
+    fixture.login().claims_for(&on_the_phone).unwrap();
+}
+
+#[test]
+fn the_last_sign_in_of_0_10_0_is_read_and_written() {
+    let fixture = full_instance();
+    let [dora, emil] = ["dora", "emil"].map(|name| fixture.enrol_user(name, &[]));
+    let tokens = fixture.tokens(&fixture.sign_in(&dora), "shop", "openid");
+    let key = &fixture.settings.key;
+    let now = fixture.now.get();
+
+    let old = json!({ "user": dora.name.user(), "device": dora.name.id(), "at": now });
+    let mut browser = new_browser();
+    let packed = key.pack(MacLabel::LastSignIn, &old, Seconds::MAX);
+    browser.last_sign_in = Some(SecretText(packed));
+    let typed = fixture.type_pin_at(&browser, &emil, RIGHT_PIN, SIGN_IN);
+    assert_error_contains(fixture.login().claims_for(&tokens), "invalid_token");
+
+    let new = typed.unwrap().last_sign_in.unwrap();
+    let expected =
+        json!({ "user": emil.name.user(), "device": emil.name.id(), "at": now, "standalone": [] });
+    let written = key.unpack(MacLabel::LastSignIn, &new.0, now);
+    assert_eq!(written, Some(expected));
 }

@@ -284,7 +284,10 @@ async fn api(call: &ForwardedPortalRequest) -> Result<BufferedResponse> {
                 code,
                 digits,
             } = call.json()?;
-            json!({ "onward": context.decide(|login| login.confirm_digits(&request, &browser, &code, &digits))? })
+            let (onward, last_sign_in) =
+                context.decide(|login| login.confirm_digits(&request, &browser, &code, &digits))?;
+            let reply = json_reply(200, &json!({ "onward": onward }));
+            return Ok(call.remember_sign_in(reply, &last_sign_in));
         }
         "/api/refuse" => {
             let RefuseToSignBody { request } = call.json()?;
