@@ -5,14 +5,14 @@
 
 use std::time::{Duration, Instant};
 
-use audit::{AuditEvent, LoggedHolder, ShareSetInfo};
+use audit::{AuditEvent, Checkpoint, LoggedHolder, ShareSetInfo};
 use base::Hex;
 use base::sync::lock;
 use operator_protocol::log_names::participant;
 use operator_protocol::operator::SessionReply;
 use operator_protocol::session::{
-    AnnouncedRestore, EnvelopeRefusal, OpenSessionError, QuorumSession, SessionLogCheckpoint,
-    SessionParams, SessionPurpose, ShareEnvelope, SignedSession,
+    AnnouncedRestore, EnvelopeRefusal, LOG_RESTORED_PREFIX, OpenSessionError, QuorumSession,
+    SessionLogCheckpoint, SessionParams, SessionPurpose, ShareEnvelope, SignedSession,
 };
 use quorum::ShareVerdict;
 use wire::{Problem, ProblemType};
@@ -140,7 +140,7 @@ impl Controller {
                 size: head.size,
                 root: head.root,
             }),
-            note: Some(last.note().to_owned()),
+            note: self.note_for_holders(&last)?,
             restored_from: restore.and_then(|restore| {
                 Some(AnnouncedRestore {
                     backup: restore.backup,
@@ -154,6 +154,20 @@ impl Controller {
             now: Instant::now(),
             lifetime,
         })
+    }
+
+    /// The checkpoint's signed note. If a restore began the log, the note says so for good, because a holder may miss
+    /// any number of requests.
+    fn note_for_holders(&self, checkpoint: &Checkpoint) -> Result<Option<String>, Problem> {
+        let log = &self.shared.log;
+        let restored = log.replaced_lost_log_at().map(|time| time.unix_seconds());
+        let Some(restored) = restored.and_then(quorum::Timestamp::from_unix_seconds) else {
+            return Ok(Some(checkpoint.note().to_owned()));
+        };
+
+        let line = format!("{LOG_RESTORED_PREFIX}{restored}");
+        log.note_with_extension(checkpoint, &line, |bytes| self.shared.token.sign(bytes))
+            .map_err(|error| HsmTokenError::Hsm(error).problem())
     }
 }
 

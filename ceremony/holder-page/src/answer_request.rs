@@ -23,7 +23,7 @@ use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::check_waivable;
 use operator_protocol::fingerprint;
 use operator_protocol::plan::{AnyPlan, CeremonyPlan};
-use operator_protocol::session::SessionPurpose;
+use operator_protocol::session::{SessionPurpose, log_restored_at};
 use quorum::{ManifestChainError, ManifestHash, SetKind, ShareHeader, Timestamp};
 
 use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput, ShareFileInput};
@@ -131,13 +131,14 @@ impl SuppliedFiles {
 
             // An authority sends only a plan that it can read itself.
             let plan = match file_inputs::check_plan(&text) {
-                Err(_) if text == change.plan => return Err(ScreenError::in_field("plan", NEEDS_NEWER_PAGE)),
+                Err(_) if text == change.plan => {
+                    return Err(ScreenError::in_field("plan", NEEDS_NEWER_PAGE));
+                }
                 plan => plan?,
             };
 
             // The sender could put any plan into the request, so it must equal the copy that the holder has reviewed.
-            let advice = "Choose the plan that you reviewed. If you have already done so, do not answer, and tell the other holders.";
-            change.compare_plan(&text).map_err(|other| ScreenError::with_cause("plan", &other, advice))?;
+            change.compare_plan(&text)?;
             Ok::<_, ScreenError>(plan)
         });
         let plan = plan.transpose()?;
@@ -294,8 +295,10 @@ fn decrypt_share(mut turn: HolderPageTurn, form: &ScreenForm) -> Result<PageStep
     let incoming = supplied
         .request
         .incoming_session(&supplied.checkpoint_file, form.now);
-    session::verify_for_signer(incoming, &turn.key, Some(&header))
-        .map_err(|refusal| refusal.with_share_file(&file.name, &header))?;
+    session::verify_for_signer(incoming, &turn.key, Some(&header)).map_err(|refusal| {
+        let refusal = refusal.with_share_file(&file.name, &header);
+        ScreenError::of_share(&refusal, incoming.purpose)
+    })?;
     turn.header = Some(header);
 
     // These answers are only signatures. The header has pinned the manifest, so the share's value
@@ -614,8 +617,13 @@ impl HolderPageTurn {
     ) -> Result<PageStep, ScreenError> {
         self.check_clock(now)?;
 
-        let (answer, checkpoint_file) = self.check(|checked| {
-            let checkpoint_file = checked.verified().updated_checkpoint_file(None);
+        let (answer, checkpoint_file, is_new_log) = self.check(|checked| {
+            // The page cannot verify a note, so it keeps one only as its record of a restore.
+            let verified = checked.verified();
+            let note = verified.session().note.clone();
+            let note = note.filter(|note| log_restored_at(Some(note)).is_some());
+            let checkpoint_file = verified.updated_checkpoint_file(note);
+
             let answer = match &checked {
                 VerifiedHolderRequest::Share(signable) => {
                     self.agreement(signable)?.give_share()?.to_armour()
@@ -630,7 +638,7 @@ impl HolderPageTurn {
                     self.agreement(signable)?.consent_to_split().to_armour()
                 }
             };
-            Ok((answer, checkpoint_file))
+            Ok((answer, checkpoint_file, verified.is_new_log()))
         })?;
 
         let request = self.request();
@@ -653,8 +661,7 @@ impl HolderPageTurn {
         };
 
         // Unlike `dta`, the page keeps no earlier checkpoints.
-        let restore = request.session().session.restored_from;
-        let replaces_log = !is_new && restore.is_some_and(|restore| restore.new_log);
+        let replaces_log = !is_new && is_new_log;
 
         let screen = PageScreen::new("Step 5 of 5: Send your answer to the operator")
             .with_text(format!("Send it by email or by chat, before {until}. It reveals no secret to anyone who intercepts it."))

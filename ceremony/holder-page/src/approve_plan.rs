@@ -1,10 +1,10 @@
-//! An approver reads a plan and signs it.
+//! A holder reads a plan, or an approver reads and signs it.
 
 use std::rc::Rc;
 
 use base::{Hex, text};
 use holder::keys::HolderSecrets;
-use holder::plan_approval::{ApprovalSubject, is_same_but_for_formatting};
+use holder::plan_approval::{self, ApprovalSubject, is_same_but_for_formatting};
 use holder::{HolderAgreement, ReviewLine, Signable};
 use operator_protocol::approval::SignedApproval;
 use operator_protocol::plan::{AnyPlan, Approvable};
@@ -12,10 +12,31 @@ use operator_protocol::plan::{AnyPlan, Approvable};
 use crate::file_inputs::{self, DECRYPTING_KEY, KeyFileInput};
 use crate::screen::PageStep;
 use crate::screen_error::CHOOSE_OTHER_KEY;
-use crate::{FileDownload, PageScreen, ScreenError};
+use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
 
 const TIDIED_NOTICE: &str = "An editor or an email program has changed this file's line endings or spaces. You approve the plan without those \
     changes. If the others read out a different fingerprint, tell the operator.";
+
+pub(crate) fn choose_plan_to_read() -> PageStep {
+    PageScreen::new("Read a plan")
+        .with_field(ScreenField::file("plan", "The plan").hint("Its name ends in .toml."))
+        .on_submit("Continue", |form| {
+            let (plan, _) = read_plan(form)?;
+            Ok(PageScreen::new("The plan")
+                .with_lines(plan_approval::overview(&plan))
+                .with_text("Keep this file. When the request comes, choose it as the plan that you reviewed.")
+                .into_last_step())
+        })
+}
+
+/// The chosen plan as the operator wrote it, and whether that took tidying.
+fn read_plan(form: &ScreenForm) -> Result<(AnyPlan, bool), ScreenError> {
+    let saved = file_inputs::plan_text(form)?;
+    let tidied = text::tidy_and_trim(&saved).to_string();
+    let is_tidied = tidied != saved && is_same_but_for_formatting(&tidied, &saved);
+    let plan = file_inputs::check_plan(if is_tidied { &tidied } else { &saved })?;
+    Ok((plan, is_tidied))
+}
 
 pub(crate) fn choose_files() -> PageStep {
     PageScreen::new("Approve a plan")
@@ -26,11 +47,7 @@ pub(crate) fn choose_files() -> PageStep {
         ])
         .with_progress(DECRYPTING_KEY)
         .on_submit("Continue", |form| {
-            let saved = file_inputs::plan_text(form)?;
-            let tidied = text::tidy_and_trim(&saved).to_string();
-            let is_tidied = tidied != saved && is_same_but_for_formatting(&tidied, &saved);
-            let plan = file_inputs::check_plan(if is_tidied { &tidied } else { &saved })?;
-
+            let (plan, is_tidied) = read_plan(form)?;
             let key = KeyFileInput::read(form)?.decrypt(form)?;
             check_approver(&plan, &key)?;
             Ok(read_and_agree(plan, is_tidied, key))

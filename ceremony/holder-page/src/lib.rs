@@ -91,6 +91,7 @@ fn choose_task() -> PageStep {
             SessionPurpose::Split.as_str(),
             "Agree to a split of a customer's key",
         ),
+        ("read", "Read a plan"),
         ("approve", "Approve a plan"),
         ("new", "Generate my key"),
         ("inspect", "Check my share"),
@@ -102,6 +103,7 @@ fn choose_task() -> PageStep {
         .with_field(ScreenField::choice("task", "Choose one", tasks))
         .without_way_back()
         .on_submit("Continue", |form| match form.text("task") {
+            "read" => Ok(approve_plan::choose_plan_to_read()),
             "approve" => Ok(approve_plan::choose_files()),
             "new" => Ok(key_management::generate_key()),
             "inspect" => Ok(key_management::check_share()),

@@ -7,6 +7,8 @@ use std::fmt::Display;
 
 use base::error::error_chain;
 use holder::session::SessionRefusal;
+use operator_protocol::change::PlanTextMismatch;
+use operator_protocol::session::SessionPurpose;
 use quorum::ShareVerdict;
 use serde::Serialize;
 
@@ -42,6 +44,39 @@ impl ScreenError {
             text: format!("{} {advice}", sentence(&error_chain(cause))),
         }
     }
+
+    /// Why a request does not fit the chosen share. Only a reshare can be answered without one.
+    pub(crate) fn of_share(error: &SessionRefusal, purpose: SessionPurpose) -> Self {
+        let wanted = match error {
+            SessionRefusal::Share(ShareVerdict::OtherSet { kind: Some(_), .. }) => {
+                "the share that has \"unlock\" in its name"
+            }
+            _ if error.is_other_name() => "your share of the D-TA that asks",
+            _ => return error.into(),
+        };
+        let otherwise = match purpose {
+            SessionPurpose::Reshare => {
+                "If you have none, as in a first ceremony, leave the share out."
+            }
+            _ => "If you have none, tell the operator.",
+        };
+
+        Self::refusal(error, &format!("Go back, and choose {wanted}. {otherwise}"))
+    }
+}
+
+impl From<PlanTextMismatch> for ScreenError {
+    fn from(error: PlanTextMismatch) -> Self {
+        let advice = match &error.ceremonies {
+            Some((wanted, _)) => &format!(
+                "Choose the plan that you reviewed for {wanted}. If you have none, ask the operator for it, and read it first."
+            ),
+            None => {
+                "Choose the newest plan that you reviewed. If you have already done so, do not answer, and tell the other holders."
+            }
+        };
+        Self::with_cause("plan", &error, advice)
+    }
 }
 
 impl From<SessionRefusal> for ScreenError {
@@ -57,18 +92,11 @@ impl From<&SessionRefusal> for ScreenError {
                 "Ask the operator for a new request. If the request is still open, correct this computer's clock."
             }
             SessionRefusal::FromTheFuture { .. } => "Correct this computer's clock, and try again.",
-            SessionRefusal::Log(_) => {
-                "Choose the newest request that you were sent. If you have already done so, do not answer, and \
-                 call the other holders. Omit your checkpoint file only if the operators have announced that they \
-                 replaced a lost log."
-            }
             SessionRefusal::Share(ShareVerdict::Damaged { .. }) => {
                 "Go back, and choose another copy of your share. If that is refused too, call the other holders."
             }
-            SessionRefusal::Share(ShareVerdict::OtherSet { kind: Some(_), .. }) => {
-                "Go back, and choose the share that has \"unlock\" in its name. If you have none, leave the share out."
-            }
-            SessionRefusal::RolledBack { .. }
+            SessionRefusal::Log(_)
+            | SessionRefusal::RolledBack { .. }
             | SessionRefusal::Forked(_)
             | SessionRefusal::SeenManifestMissing(_) => {
                 "Choose the newest request that you were sent. If you have already done so, do not answer, and \
@@ -77,9 +105,6 @@ impl From<&SessionRefusal> for ScreenError {
             SessionRefusal::UnknownSet { .. } => {
                 "If this share comes from an aborted or unfinished reshare, go back and choose the share in use, or \
                  remove this one if you are new. Otherwise do not answer, and call the other holders."
-            }
-            SessionRefusal::OtherAuthority { .. } if error.is_other_name() => {
-                "Go back, and choose your share of the D-TA that asks. If you have none, tell the operator."
             }
             SessionRefusal::OtherAuthority { .. } => {
                 "Go back, and choose your key and your newest share of this D-TA. If you have already done so, do \

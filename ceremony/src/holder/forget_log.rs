@@ -13,8 +13,7 @@ use crate::unlock::HolderCheckpointStore;
 /// Reset this holder's saved checkpoint of an authority's audit log. Nothing else changes.
 ///
 /// A holder's tool refuses an authority whose log is shorter than before, because that means the log was truncated or
-/// rolled back. A new log starts only when the operators restore a D-TA whose log was lost, and they announce such a
-/// restore. Check with other holders first.
+/// rolled back. A script needs this command after a restore that began a new log. Check with other holders first.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta holder forget-log --holder-key alice.holder \

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use base::ExitKind;
 use base::plural::pluralise;
 use cli_support::terminal_io::PromptError;
+use holder::session::LogRollbackError;
 use operator_protocol::holder::HolderName;
+use quorum::AuthorityId;
 
 use crate::keys::HolderSecretsError;
 use crate::keys::paper::PaperShareError;
@@ -57,6 +59,13 @@ pub enum PrompterError {
     /// The holder has answered "no".
     #[error("you did not agree; your key signed nothing, and you gave no share")]
     Declined,
+    #[error(
+        "authority {authority} has begun a new audit log in a restore, which only a person can accept"
+    )]
+    NewLog {
+        authority: AuthorityId,
+        source: LogRollbackError,
+    },
     #[error("cannot display the request")]
     NotShown(#[source] std::io::Error),
     #[error(transparent)]
@@ -73,9 +82,10 @@ impl PrompterError {
             Self::Page { source, .. } => source.exit(),
             Self::Console(error) => error.exit(),
             Self::Absent(_) => ExitKind::Usage,
-            Self::OtherKey { .. } | Self::UnexpectedHolder { .. } | Self::Declined => {
-                ExitKind::Refused
-            }
+            Self::OtherKey { .. }
+            | Self::UnexpectedHolder { .. }
+            | Self::Declined
+            | Self::NewLog { .. } => ExitKind::Refused,
             _ => ExitKind::Failed,
         }
     }
@@ -103,6 +113,10 @@ impl PrompterError {
             Self::UnexpectedHolder { .. } => Some("use the key file of a holder whose turn it is"),
             Self::NoMedium => Some("type file or paper"),
             Self::Postponed => Some("run this command again when everybody is ready"),
+            Self::NewLog { .. } => Some(
+                "answer at a terminal without --passphrase-file, or confirm the restore with the operator and run \
+                 `dta holder forget-log --holder-key FILE --authority ID`",
+            ),
             Self::Declined | Self::NotShown(_) => None,
         }
     }

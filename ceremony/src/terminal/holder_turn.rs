@@ -46,11 +46,21 @@ impl HolderTurn {
     ///
     /// # Errors
     /// [`PrompterError::Declined`] after a "no". Also when the lines cannot be shown, or nobody answers.
+    /// [`PrompterError::NewLog`] if a script's answer would accept a new log.
     pub fn take<'a, M: Signable>(
         self,
         key: &'a HolderSecrets,
         signable: &'a M,
     ) -> Result<HolderAgreement<'a, M>, PrompterError> {
+        // A passphrase file consents to what is asked, but nobody has checked that there was a restore.
+        if self != Self::AtTerminal
+            && let Some(verified) = signable.verified_session()
+            && let Some(source) = verified.replaced_log()
+        {
+            let authority = verified.session().authority_id;
+            return Err(PrompterError::NewLog { authority, source });
+        }
+
         HolderAgreement::ask(key, signable, |lines, question| match self {
             Self::AtTerminal => ask(lines, question),
             Self::Scripted(EchoTarget::Stdout) => show_on_stdout(lines),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use base::files::{self, FileVisibility};
+use operator_protocol::session::log_restored_at;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint_file::HolderCheckpointFileError;
@@ -51,20 +52,14 @@ pub(super) fn extend<'a>(
     let length = text.len();
     for (authority, note) in logs {
         let last = known.iter().rfind(|one| one.authority == authority);
-        if last.and_then(|last| last.checkpoint.as_deref()) != note {
-            let shown = CheckpointHistoryLine {
-                authority: authority.to_owned(),
-                checkpoint: note.map(str::to_owned),
-            };
-            let end = if text.is_empty() || text.ends_with('\n') {
-                ""
-            } else {
-                "\n"
-            };
-            text += &format!(
-                "{end}{}\n",
-                serde_json::to_string(&shown).expect("strings only")
-            );
+        let last = last.and_then(|last| last.checkpoint.as_deref());
+
+        // An auditor must not look for the old log's checkpoints in the one that a restore began.
+        if last.is_some() && log_restored_at(note) > log_restored_at(last) {
+            push_line(&mut text, authority, None);
+        }
+        if last != note {
+            push_line(&mut text, authority, note);
         }
     }
 
@@ -72,6 +67,19 @@ pub(super) fn extend<'a>(
         files::replace(&path, text.as_bytes(), FileVisibility::Secret)?;
     }
     Ok(())
+}
+
+fn push_line(text: &mut String, authority: &str, note: Option<&str>) {
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
+
+    let line = CheckpointHistoryLine {
+        authority: authority.to_owned(),
+        checkpoint: note.map(str::to_owned),
+    };
+    *text += &serde_json::to_string(&line).expect("strings only");
+    text.push('\n');
 }
 
 /// The signed notes in a history, of all authorities.

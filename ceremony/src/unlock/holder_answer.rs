@@ -134,18 +134,6 @@ impl HolderWithShare<'_> {
             None => Error::from(error),
         })?;
 
-        // A passphrase file consents to an unlock, but nobody has compared the backup's fingerprint.
-        if let Some(rollback) = answerable.verified().replaced_log()
-            && let Some(restore) = request.session.session.restored_from
-            && self.turn != HolderTurn::AtTerminal
-        {
-            return Err(Error::from(SessionRefusal::Log(rollback)).remedy_is(format!(
-                "the request announces a restore from the backup with the SHA-256 {}. To confirm that, answer at a \
-                 terminal without --passphrase-file, or first run {forget}",
-                restore.backup
-            )));
-        }
-
         let agreed = self.turn.take(self.key, &answerable)?;
 
         // Save before the share leaves, so that a later rollback past this session is detected.

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::note::{MAX_NOTE_BYTES, SignedNoteError};
-use crate::{Hash, LogOrigin, TreeHead, VerifierKey};
+use crate::{AuditLog, Hash, LogOrigin, TreeHead, VerifierKey};
 
 /// A tree head signed by the log's key, with its signed note.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +88,21 @@ impl Checkpoint {
     /// The signed note, as stored in the file `checkpoint`. Empty for a checkpoint from [`Checkpoint::remembered`].
     pub fn note(&self) -> &str {
         &self.note
+    }
+}
+
+impl AuditLog {
+    /// Signs a checkpoint of this log again, with an extension line, and returns the note. The log does not store it.
+    /// `None` if `sign` has used another key than the log's.
+    pub fn note_with_extension<E>(
+        &self,
+        checkpoint: &Checkpoint,
+        line: &str,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<Option<String>, E> {
+        let text = format!("{}{line}\n", body(self.key.origin(), &checkpoint.head));
+        let signature = sign(text.as_bytes())?;
+        Ok(self.key.attach_signature(&text, &signature).ok())
     }
 }
 

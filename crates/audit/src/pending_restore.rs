@@ -1,6 +1,8 @@
 //! Whether a log belongs to a restored machine that nobody has unlocked yet.
 
-use crate::{AuditEvent, AuditLog, EntryTrust, EventName, LogEntry, OpenLogError, OpenLogReport};
+use crate::{
+    AuditEvent, AuditLog, EntryTrust, EventName, LogEntry, OpenLogError, OpenLogReport, Timestamp,
+};
 
 /// A restore that no unlock has followed. It may be only a rehearsal, so the restored machine must leave the HSM alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,11 @@ impl PendingRestore {
 }
 
 impl AuditLog {
+    /// When a restore began this log, in place of a lost one.
+    pub fn replaced_lost_log_at(&self) -> Option<Timestamp> {
+        self.replaced_lost_log_at
+    }
+
     /// The restore that awaits its first unlock. `report` comes from opening this log.
     ///
     /// # Errors

@@ -48,6 +48,10 @@ impl<'a> VerifiedHsmChange<'a> {
 }
 
 impl Signable for VerifiedHsmChange<'_> {
+    fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        Some(&self.verified)
+    }
+
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let plan = self.proposal.plan();
         let mut lines = self.verified.describe(holder);

@@ -15,6 +15,9 @@ use quorum::{SetKind, Timestamp};
 use crate::key_fingerprint::ClaimedKeyOwner;
 use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
 
+/// Indents a person's keys and fingerprint below the name.
+const KEY_LABEL: &str = "      ";
+
 /// The text of a plan file: as it is, if that is a valid plan, and otherwise tidied.
 pub fn decode_plan_text(bytes: &[u8]) -> Result<String, NotPlainText> {
     let decoded = text::decode(bytes)?;
@@ -119,6 +122,21 @@ impl HolderAgreement<'_, ApprovalSubject<'_>> {
     }
 }
 
+/// A plan for a holder who only reads it. It has no keys or fingerprints of people, because the holder must later type
+/// those as she hears them, and not copy them from here.
+#[must_use]
+pub fn overview(plan: &AnyPlan) -> Vec<ReviewLine> {
+    let mut lines = match plan {
+        AnyPlan::Ceremony(plan) => [review_lines::notices(plan), summary(plan)].concat(),
+        AnyPlan::Hsm(plan) => {
+            let notices = plan.notices().into_iter().map(ReviewLine::note);
+            notices.chain(hsm_summary(plan)).collect()
+        }
+    };
+    lines.retain(|line| !matches!(line, ReviewLine::Text { label, .. } if label == KEY_LABEL));
+    lines
+}
+
 /// Tells somebody whom the plan of a change does not list what their signature does.
 fn unlisted_note(plan: &impl Approvable, signer: &HolderPublicKeys) -> Vec<ReviewLine> {
     let listed = plan
@@ -202,7 +220,7 @@ fn detail_lines(plan: &CeremonyPlan) -> Vec<ReviewLine> {
                 review_lines::list_label(number),
                 &holder.name,
             ));
-            lines.push(ReviewLine::entry("      ", &holder.recipient));
+            lines.push(ReviewLine::entry(KEY_LABEL, &holder.recipient));
         }
     }
 
@@ -244,8 +262,8 @@ fn people_lines(people: impl Iterator<Item = ClaimedKeyOwner>) -> impl Iterator<
     let lines = |(person, number): (ClaimedKeyOwner, u8)| {
         [
             ReviewLine::entry(review_lines::list_label(number), &person.name),
-            ReviewLine::entry("      ", person.sign_key),
-            ReviewLine::entry("      ", person.fingerprint()),
+            ReviewLine::entry(KEY_LABEL, person.sign_key),
+            ReviewLine::entry(KEY_LABEL, person.fingerprint()),
         ]
     };
     people.zip(1..).flat_map(lines)

@@ -7,11 +7,17 @@ use operator_protocol::holder::HolderPublicKeys;
 
 use crate::ReviewLine;
 use crate::keys::HolderSecrets;
+use crate::session::VerifiedSession;
 
 /// Something that a holder or an approver is asked to sign, or to give a share for.
 pub trait Signable {
     /// Everything that this holder's "yes" stands for.
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine>;
+
+    /// The session in which an authority asks, if one does.
+    fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        None
+    }
 
     /// The question under the lines.
     fn question(&self) -> &'static str {

@@ -159,9 +159,13 @@ impl ArmourKind {
             .authority
             .as_str()
             .replace("-BEGIN", " BEGIN");
+        let occasion = match session.restored_from {
+            Some(_) => " after a restore from a backup",
+            None => "",
+        };
 
         format!(
-            "The D-TA {name} asks you, as a holder, {}.\n\
+            "The D-TA {name} asks you, as a holder, {}{occasion}.\n\
              Answer only if you were told to expect this, and before {}.\n\
              Give this text to your own dta-holder.html, or to `dta answer`.\n\n{}",
             session.purpose.requested_action(),

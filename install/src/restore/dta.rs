@@ -714,13 +714,7 @@ impl<'a> DtaRestore<'a> {
 
         match log_start {
             RestoredLogStart::Continued => return Ok(()),
-            RestoredLogStart::Restore => print_wrapped(
-                "Next: ",
-                &format!(
-                    "each holder who has not answered this unlock runs `dta holder forget-log --holder-key FILE --authority {authority}`, \
-                     or answers once in the holder's page without their checkpoint file."
-                ),
-            ),
+            RestoredLogStart::Restore => {}
             RestoredLogStart::Recovery => self.print_steps_after_recovery(),
         }
 

@@ -286,7 +286,7 @@ fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
     assert!(
         printed
             .stderr
-            .contains("There is no record that this key has answered")
+            .contains("There is no record that this key has used")
     );
     let remembered = dta.holder_key(2).with_extension("holder.seen");
     let id = dta.authority_id().parse().unwrap();

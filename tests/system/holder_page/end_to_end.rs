@@ -245,7 +245,7 @@ impl PageScenario {
 
         let printed = [ANNA, CHLOE].map(|who| {
             let shown = self.read(who, "drill", &request, None);
-            assert_contains(&shown.text, "There is no record that this key has answered");
+            assert_contains(&shown.text, "There is no record that this key has used");
             self.agree(who, &["ceremony", "drill", "--submit"])
         });
         assert_contains(&printed[1], "The drill succeeded");

@@ -408,7 +408,7 @@ fn after_a_change_of_passphrase_only_the_new_one_opens_the_key_and_the_share_sta
 }
 
 #[test]
-fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_approval() {
+fn only_an_approver_approves_a_plan_and_a_plan_saved_on_windows_gets_the_same_approval() {
     let dta = Dta::before_the_ceremony("plans", 2, 3);
     let plan = with_approvers(&fs::read_to_string(dta.path("plan.toml")).unwrap());
     let page = &mut NativePageDriver {
@@ -455,6 +455,13 @@ fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_appro
         fs::read(page.save("your approval", &dta.path(""))).unwrap()
     });
     assert_eq!(approvals[0], approvals[1]);
+
+    // A holder needs no key, is asked nothing, and sees no fingerprint that she could copy.
+    page.begin("Read a plan");
+    let shown = page.submit(&[("The plan", picked(dta.path("chosen.toml")))]);
+    let shown = shown.unwrap().text;
+    assert_contains(&shown, "1 plans-holder-1 2 plans-holder-2 3 plans-holder-3");
+    assert!(!shown.contains("Approve this plan?"), "{shown}");
 }
 
 #[test]

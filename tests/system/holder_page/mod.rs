@@ -9,6 +9,7 @@ mod end_to_end;
 mod forged_requests;
 mod mistakes;
 mod reshares;
+mod restores;
 
 use std::fs;
 use std::path::{Path, PathBuf};

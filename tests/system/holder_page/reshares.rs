@@ -111,7 +111,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         unlock(reshare.domain_key("dora"), of_dora)
             .unwrap_err()
             .text,
-        "that has \"unlock\" in its name",
+        "that has \"unlock\" in its name. If you have none, tell the operator.",
     );
     let refusal = unlock(old.key.clone(), dta.share(1)).unwrap_err().text;
     let in_use = dta.status()["set"]["id"].as_str().unwrap().to_owned();
@@ -264,6 +264,23 @@ fn a_newcomer_who_starts_again_learns_which_file_to_choose() {
         "if you generated a key twice",
     );
 
+    // She brings her share of another D-TA.
+    let west = Dta::initialise("west", 1, 1);
+    let of_west = AnswerTask {
+        key: west.holder_key(1),
+        share: Some(west.share(1)),
+        ..task.clone()
+    };
+    assert_contains(of_west.read(page).unwrap_err().text, "leave the share out.");
+    assert_contains(
+        with_dta(&format!(
+            "--holder-key {:?} --share {:?}",
+            of_west.key,
+            west.share(1)
+        )),
+        "leave this share out",
+    );
+
     // She has saved her new share, closes the tab, and brings that share.
     let saved = task.answer(page).unwrap().new_shares.remove(0);
     assert_contains(
@@ -308,6 +325,12 @@ fn each_step_of_a_reshare_on_the_page_refuses_what_it_can_already_know() {
         other_plan.read(page),
         "The plan that you reviewed",
         "has a different plan",
+    );
+    other_plan.plan = Some(dta.path("plan.toml"));
+    assert_marks(
+        other_plan.read(page),
+        "The plan that you reviewed",
+        "is for the initial key ceremony of early. Choose the plan that you reviewed for a reshare of early.",
     );
 
     // The session ends just before each step that looks at the clock.

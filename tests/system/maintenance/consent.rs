@@ -302,7 +302,7 @@ fn the_request_of_a_restored_machine_tells_its_holders_so() {
     );
     assert_output_contains(
         spare.sh(&answer).ok(),
-        "This machine was RESTORED from a backup of 20",
+        "The D-TA was RESTORED from a backup of 20",
     );
     let later = spare.sh(&answer).ok();
     assert!(!later.contains("RESTORED"), "{later}");

@@ -265,11 +265,8 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
     let refusal = east
         .sh(&format!("dta {answer} --passphrase-file ../pass"))
         .failed(4);
-    assert_output_contains(&refusal, backup.trim());
-    assert_output_contains(
-        &refusal,
-        "`dta holder forget-log --holder-key FILE --authority ",
-    );
+    assert_output_contains(&refusal, "only a person can accept");
+    assert_output_contains(&refusal, "`dta holder forget-log ");
     let place = PtyOptions {
         directory: &east.root,
         environment: &[],
@@ -315,7 +312,7 @@ fn a_remote_drill_waits_for_its_holders_and_names_what_does_not_count() {
     };
     let answer = |name: &str, file: &str| {
         east.sh(&format!(
-            "dta answer east-drill-request.txt --purpose drill {} --out {file}",
+            "dta answer east-drill-request.txt --purpose drill {} --out {file} 2>&1",
             holder(name)
         ))
         .ok()
@@ -339,7 +336,9 @@ fn a_remote_drill_waits_for_its_holders_and_names_what_does_not_count() {
     );
 
     // An answer is for one drill only.
-    answer("ann", "late.txt");
+    let second_answer = answer("ann", "late.txt");
+    assert_output_contains(&second_answer, "the first use of your new share");
+    assert!(!second_answer.contains("no record"), "{second_answer}");
     let reopened = east.sh(&format!("dta ceremony drill --close; {DRILL}"));
     assert_output_contains(&reopened.stdout, "Tell them that it is for a drill");
     let told = reopened.failed(WAITING);

@@ -142,7 +142,7 @@ fn an_epoch_or_manifest_that_contradicts_what_the_holder_saw_is_refused() {
     assert!(
         notice
             .unwrap()
-            .starts_with("There is no record that this key has answered this D-TA before.")
+            .starts_with("There is no record that this key has used a share of this D-TA before.")
     );
     assert_eq!(attempt(&seen).unwrap().0, None);
 }

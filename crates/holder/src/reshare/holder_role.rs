@@ -384,6 +384,10 @@ impl ReshareRole<'_> {
 }
 
 impl Signable for ReshareRole<'_> {
+    fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        Some(&self.verified)
+    }
+
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let ProposedReshare {
             request,

@@ -1,21 +1,21 @@
 //! What a holder is shown of a session: who asks, for what, and what has changed.
 
 use base::plural::pluralise;
+use operator_protocol::fingerprint;
 use operator_protocol::holder::HolderPublicKeys;
-use operator_protocol::session::SessionPurpose;
+use operator_protocol::session::{SessionPurpose, log_restored_at};
 
 use super::checkpoint_file::ManifestComparison;
 use super::verify::ChainEvidence;
 use super::{AnswerableSession, VerifiedSession};
 use crate::{ReviewLine, Signable, review_lines};
 
-const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has answered this D-TA before. That is normal the first time. Without a \
+const NO_CHECKPOINT_WARNING: &str = "There is no record that this key has used a share of this D-TA before. That is normal the first time. Without a \
      record, this tool cannot tell whether the D-TA's log, program or holders have changed.";
 const NO_SHARE_WARNING: &str =
     "No share of yours was checked, so this tool cannot verify that the manifest is genuine.";
 const OLDER_SET_WARNING: &str = "Your share was created by an earlier release, so it cannot be used to verify that the manifest is genuine.";
-const NEW_LOG_WARNING: &str = "The D-TA has lost its audit log, and has begun A NEW LOG. By answering, you accept it in \
-     place of the old one.";
+const FIRST_USE_NOTICE: &str = "This is the first use of your new share, and the request is from the D-TA that gave it to you.";
 /// Two holders who are both warned would read the same false fingerprint out to each other.
 const COMPARE_ADVICE: &str = "Compare the manifest's fingerprint with your notes, or ask a holder who does not get this warning to confirm it.";
 
@@ -45,6 +45,10 @@ impl VerifiedSession<'_> {
 
         lines.extend([
             ReviewLine::detail("  authority ", session.authority_id),
+            ReviewLine::detail(
+                "            ",
+                fingerprint::from_hash(session.authority_id.as_bytes()),
+            ),
             ReviewLine::detail("  manifest  ", session.manifest_hash),
             ReviewLine::detail(
                 "  set       ",
@@ -92,9 +96,10 @@ impl VerifiedSession<'_> {
         // Every other request asks for a change.
         let purpose = self.session().purpose;
         if lines.is_empty() && matches!(purpose, SessionPurpose::Unlock | SessionPurpose::Drill) {
-            lines.push(ReviewLine::text(
-                "Nothing has changed since your last answer.",
-            ));
+            lines.push(ReviewLine::text(match self.comparison {
+                ManifestComparison::First => FIRST_USE_NOTICE,
+                _ => "Nothing has changed since your last answer.",
+            }));
         }
         if let Some(restore) = self.session().restored_from {
             lines.push(ReviewLine::hash("backup   ", restore.backup.as_bytes()));
@@ -117,18 +122,31 @@ impl VerifiedSession<'_> {
 
         if let Some(restore) = session.restored_from {
             notes.push(format!(
-                "This machine was RESTORED from a backup of {}, so later changes are undone. The unlock gives it the \
-                 HSM, and the D-TA's other machines stop working. Answer only if you know that they are shut down for \
-                 good, and the operator has read you the backup's fingerprint below.",
+                "The D-TA was RESTORED from a backup of {}, so later changes are undone. The unlock gives the restored \
+                 machine the HSM, and the D-TA's other machines stop working. Answer only if you know that they are \
+                 shut down for good, and the operator has read you the backup's fingerprint below.",
                 restore.made
             ));
-            if restore.new_log {
-                notes.push(NEW_LOG_WARNING.to_owned());
-            }
+        }
+        if self.is_new_log() {
+            let when = log_restored_at(session.note.as_deref());
+            notes.push(format!(
+                "The D-TA has lost its audit log, and has begun A NEW LOG in a restore{}. By answering, you accept it \
+                 in place of the old one. If you have not heard of that restore, first call another holder.",
+                when.map(|time| format!(" at {time}")).unwrap_or_default()
+            ));
         }
 
+        // A holder who has only taken a share has no checkpoint yet, but a record of the manifest that came with it.
+        let seen = self.incoming.checkpoint_file;
         match self.comparison {
-            ManifestComparison::First => notes.push(NO_CHECKPOINT_WARNING.to_owned()),
+            ManifestComparison::First => match seen.dealt_under(session.set_id).next() {
+                None => notes.push(NO_CHECKPOINT_WARNING.to_owned()),
+                Some(dealt) if dealt == session.manifest_hash => {}
+                Some(_) => {
+                    notes.push("The manifest has changed since you took your share.".to_owned())
+                }
+            },
             ManifestComparison::Newer => notes.push(format!(
                 "The manifest has changed since you last answered: now epoch {}.",
                 session.epoch
@@ -139,10 +157,7 @@ impl VerifiedSession<'_> {
         }
 
         // Former holders could ask for a holder's old share. So does the D-TA after an aborted reshare.
-        let dealt = self
-            .incoming
-            .checkpoint_file
-            .dealt_epoch_of(session.authority_id);
+        let dealt = seen.dealt_epoch_of(session.authority_id);
         if let Some(dealt) = dealt.filter(|dealt| *dealt > session.epoch) {
             notes.push(format!(
                 "This request is for epoch {}, but a reshare has given you a share of epoch {dealt}. Answer only \
@@ -203,6 +218,10 @@ impl Signable for AnswerableSession<'_> {
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let verified = self.verified();
         [verified.describe(holder), verified.changes()].concat()
+    }
+
+    fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        Some(self.verified())
     }
 
     fn question(&self) -> &'static str {

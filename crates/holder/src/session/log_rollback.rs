@@ -39,8 +39,8 @@ pub enum LogRollbackError {
 
 impl LogRollbackError {
     pub(super) const REMEDY: &str = "use the newest request that you were sent. If this is the newest, do not \
-     answer, and call the other holders; run `dta holder forget-log` only if the operators have announced that they \
-     replaced a lost log";
+     answer, and call the other holders; run `dta holder forget-log` only if the operators have explained \
+     why the log went back";
 }
 
 pub(super) fn compare(

@@ -30,6 +30,7 @@ pub enum SessionRefusal {
         /// The genesis of the chain that was shown.
         asked: AuthorityId,
         asked_name: Name,
+        purpose: SessionPurpose,
     },
     /// A reshare or a recovery has replaced the share's set.
     #[error(
@@ -127,6 +128,12 @@ impl SessionRefusal {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
+            Self::OtherAuthority {
+                purpose: SessionPurpose::Reshare,
+                ..
+            } if self.is_other_name() => Some(
+                "leave this share out if you have none of the D-TA that asks, as in its first ceremony. Otherwise use that one",
+            ),
             Self::OtherAuthority { .. } if self.is_other_name() => {
                 Some("use your share of the D-TA that asks. If you have none, tell the operator")
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use operator_protocol::session::{
     ENVELOPE_PURPOSE, SessionDocument, SessionPurpose, ShareEnvelope, SignedSession,
-    share_encryption,
+    log_restored_at, share_encryption,
 };
 use quorum::{
     Epoch, FormatVersion1, Holder, HolderSet, HolderSigningKey, Manifest, ManifestChain,
@@ -69,6 +69,7 @@ pub struct VerifiedSession<'a> {
     previous_set: Option<&'a HolderSet>,
     pub(super) evidence: ChainEvidence,
     pub(super) foreign_recipient: Option<ForeignRecipientWarning>,
+    is_new_log: bool,
     replaced_log: Option<LogRollbackError>,
 }
 
@@ -162,6 +163,7 @@ pub fn verify_for_signer<'a>(
             share_name: None,
             asked: id,
             asked_name: incoming.chain.current().authority.clone(),
+            purpose: incoming.purpose,
         });
     }
 
@@ -234,7 +236,8 @@ pub fn verify_session(
     let id = chain.authority_id();
     let epoch = chain.current().unlock.epoch();
     let comparison = match seen.compare(id, epoch, chain.current().hash()) {
-        // A rolled-back disk, or a replayed manifest, would reinstate holders whom a reshare has removed.
+        // A rolled-back disk, or a replayed manifest, would reinstate holders whom a reshare has removed. An announced
+        // restore is no excuse, because a removed HSM could announce one too.
         ManifestComparison::Older(seen) => {
             return Err(SessionRefusal::RolledBack { shown: epoch, seen });
         }
@@ -274,9 +277,13 @@ pub fn verify_session(
 
     // A restore may have lost the log. The request must say so, and only a person can then accept the new one.
     let session = &incoming.session.session;
+    let has_missed_restore = expected.is_some()
+        && log_restored_at(session.note.as_deref()) > log_restored_at(seen.note_of(id));
+    let is_new_log =
+        has_missed_restore || session.restored_from.is_some_and(|restore| restore.new_log);
     let replaced_log = match log_rollback::compare(expected, session.checkpoint) {
         Ok(()) => None,
-        Err(error) if session.restored_from.is_some_and(|restore| restore.new_log) => Some(error),
+        Err(error) if is_new_log => Some(error),
         Err(error) => return Err(error.into()),
     };
 
@@ -289,6 +296,7 @@ pub fn verify_session(
         previous_set: before,
         evidence: ChainEvidence::Nothing,
         foreign_recipient: None,
+        is_new_log,
         replaced_log,
     })
 }
@@ -460,6 +468,12 @@ impl<'a> VerifiedSession<'a> {
             ChainEvidence::Share => chain.is_pinned() || is_in_history,
             ChainEvidence::Plan => true,
         }
+    }
+
+    /// Whether the request announces a log that a restore began, and that this holder has yet to accept.
+    #[must_use]
+    pub fn is_new_log(&self) -> bool {
+        self.is_new_log
     }
 
     /// How the log shown contradicts the holder's record, if a restore has announced a new log. An answer accepts that

@@ -55,6 +55,10 @@ impl<'a> VerifiedSplitRequest<'a> {
 }
 
 impl Signable for VerifiedSplitRequest<'_> {
+    fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        Some(&self.verified)
+    }
+
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
         let SplitConsentRequest {
             order,

@@ -14,6 +14,7 @@ use super::reshare::newly_dealt_sets;
 use super::{SignedProposal, UnverifiedProposal};
 use crate::approval::SignedApproval;
 use crate::armour::{ArmourError, ArmourKind};
+use crate::plan::{AnyPlan, Approvable, parse_any_plan};
 use crate::session::SignedSession;
 
 /// The authority's request to old and new holders, with proof that it is authorised. An HSM change uses the same
@@ -77,19 +78,36 @@ impl ChangeRequestError {
 }
 
 /// The authority's plan differs from the reviewed plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the authority has a different plan: the first difference is on line {line}")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the authority has a different plan: {}", self.difference())]
 pub struct PlanTextMismatch {
     /// The first line that differs, from 1.
     pub line: usize,
+    /// What the authority's plan and the reviewed one are for, if that differs. The holder has then picked the wrong
+    /// file, which is no sign of an attack.
+    pub ceremonies: Option<(String, String)>,
 }
 
 impl PlanTextMismatch {
+    fn difference(&self) -> String {
+        match &self.ceremonies {
+            Some((wanted, chosen)) => {
+                format!("it asks for {wanted}, but your plan is for {chosen}")
+            }
+            None => format!("the first difference is on line {}", self.line),
+        }
+    }
+
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
-        Some(
-            "use the reviewed plan, byte for byte. If you have already done so, do not answer, and tell the other holders",
-        )
+        Some(match self.ceremonies {
+            Some(_) => {
+                "use the plan that you reviewed for what the authority asks. If you have none, ask the operator for it, and read it first"
+            }
+            None => {
+                "use the reviewed plan, byte for byte. If you have already done so, do not answer, and tell the other holders"
+            }
+        })
     }
 }
 
@@ -139,7 +157,7 @@ impl ManifestChangeRequest {
     /// Compares the plan in the request with the one that was reviewed.
     ///
     /// # Errors
-    /// [`PlanTextMismatch`] names the first line that differs.
+    /// [`PlanTextMismatch`] says how the plans differ.
     pub fn compare_plan(&self, reviewed: &str) -> Result<(), PlanTextMismatch> {
         if self.plan == reviewed {
             return Ok(());
@@ -153,9 +171,28 @@ impl ManifestChangeRequest {
             .count()
             .min(reviewed.split('\n').count());
 
+        let ceremonies = self.ceremony_of(&self.plan).zip(self.ceremony_of(reviewed));
         Err(PlanTextMismatch {
             line: first_difference.unwrap_or(shorter) + 1,
+            ceremonies: ceremonies.filter(|(wanted, chosen)| wanted != chosen),
         })
+    }
+
+    /// What a plan is for, in words that tell it from a holder's other plans. `None` if the text is no plan.
+    fn ceremony_of(&self, plan: &str) -> Option<String> {
+        let plan = parse_any_plan(plan).ok()?;
+        let (ceremony, succeeds) = match &plan {
+            AnyPlan::Ceremony(plan) if plan.succeeds.is_none() => {
+                ("the initial key ceremony", None)
+            }
+            AnyPlan::Ceremony(plan) => ("a reshare", plan.succeeds),
+            AnyPlan::Hsm(plan) => ("a change of HSMs", Some(plan.succeeds)),
+        };
+
+        let mut earlier = self.chain.manifests().iter().rev().skip(1);
+        let is_past = earlier.any(|signed| Some(signed.manifest.hash()) == succeeds);
+        let when = if is_past { " that is over" } else { "" };
+        Some(format!("{ceremony} of {}{when}", plan.authority()))
     }
 
     /// Pairs the request with the plan that a holder has reviewed, for [`verify_proposal`](super::verify_proposal()).

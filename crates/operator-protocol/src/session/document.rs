@@ -157,6 +157,19 @@ pub struct AnnouncedRestore {
     pub new_log: bool,
 }
 
+/// Begins the extension line in which a session's note says when a restore began the log.
+///
+/// A member of the session would be simpler. But earlier releases refuse a member that they do not know, in a request
+/// and in a checkpoint file, whereas they accept a note with an extension line and keep it.
+pub const LOG_RESTORED_PREFIX: &str = "restored ";
+
+/// When a restore began the log of a session's note. The session's signature covers the note.
+#[must_use]
+pub fn log_restored_at(note: Option<&str>) -> Option<Timestamp> {
+    let extension = note?.lines().nth(3)?;
+    extension.strip_prefix(LOG_RESTORED_PREFIX)?.parse().ok()
+}
+
 /// An authority's request to its holders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -19,9 +19,9 @@ pub mod share_encryption;
 mod state_machine;
 
 pub use document::{
-    AnnouncedRestore, MAX_SESSION_LEN, ParseSessionError, SESSION_PURPOSE, SessionDocument,
-    SessionHash, SessionId, SessionLogCheckpoint, SessionPurpose, SignedSession,
-    UnknownSessionPurpose,
+    AnnouncedRestore, LOG_RESTORED_PREFIX, MAX_SESSION_LEN, ParseSessionError, SESSION_PURPOSE,
+    SessionDocument, SessionHash, SessionId, SessionLogCheckpoint, SessionPurpose, SignedSession,
+    UnknownSessionPurpose, log_restored_at,
 };
 pub use envelope::{ENVELOPE_PURPOSE, MAX_ENVELOPE_LEN, ParseEnvelopeError, ShareEnvelope};
 #[cfg(feature = "texts")]
