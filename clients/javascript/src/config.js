@@ -31,9 +31,10 @@ export function readConfig(path, signingKey) {
   const directory = dirname(path);
   const given = signingKey === undefined ? undefined : within('signingKey', () => privateKey(Buffer.from(signingKey)));
   return within(path, () => {
+    const file = fs.readFileSync(path);
     // JSON.parse would take 2.0 for a whole number.
     const table = JSON.parse(
-      mpin('toml', fs.readFileSync(path))
+      mpin('toml', file)
         .toString()
         .replace(/((?:_seconds|"attempts|"threshold|"number)":\d+)\.0\b/g, '$1.5'),
     );
@@ -48,7 +49,8 @@ export function readConfig(path, signingKey) {
     };
     checkKeys(table, { ...(given ? {} : { key_file: STRING }), dta: LIST }, optional);
     if (table.attempts >= 2 ** 32) throw new Error('attempts: expected at most 4294967295');
-    const dtas = Array.from(table.dta, (dta) => readPins(dta, directory));
+    const cas = caComments(file, table.dta.length);
+    const dtas = Array.from(table.dta, (dta, at) => readPins(dta, directory, cas[at]));
     checkDistinct(dtas, 'group' in table);
     const group = readGroup(table, dtas);
     /** @type {Map<string, Record<string, string>>} */
@@ -68,14 +70,14 @@ export function readConfig(path, signingKey) {
 }
 
 /**
- * Picks one master key per D-TA: by [together.NAME] table, by version, or the only pinned key.
+ * Picks one master key per D-TA: by [together.NAME] table, by version, or the oldest pinned key.
  * @param {Config} config @param {string} [which]
  * @returns {MasterKey[]}
  */
 export function masterKeys({ dtas, together }, which) {
   const chosen = dtas.map(({ name, keys }) => {
     const fitting = keys.filter((key) => !which || key.version === (together.get(which)?.[name] ?? which));
-    if (fitting.length === 1) return fitting[0];
+    if (fitting.length) return fitting.sort((a, b) => Number(a.version.slice(1)) - Number(b.version.slice(1)))[0];
     const known = [...keys.map((key) => key.version), ...together.keys()];
     throw new ConfigError(`D-TA ${name}: pass key with one of [${known}]`);
   });
@@ -126,8 +128,18 @@ function count(table, key, usual) {
   return value;
 }
 
-/** @param {Record<string, any>} table @param {string} directory */
-function readPins(table, directory) {
+/**
+ * The PEM in the comment right below each `[[dta]]`. No operator's lines may choose another D-TA's CA.
+ * @param {Buffer} file @param {number} count
+ */
+function caComments(file, count) {
+  const lines = mpin('text', file).toString().split('\n');
+  const below = lines.flatMap((line, at) => (line.trim() === '[[dta]]' ? [lines[at + 1] ?? ''] : []));
+  return below.length === count ? below.map((line) => line.match(/^# CA: (.*)/)?.[1]) : [];
+}
+
+/** @param {Record<string, any>} table @param {string} directory @param {string} [comment] */
+function readPins(table, directory, comment) {
   const optional = {
     number: NUMBER,
     ca_file: STRING,
@@ -154,10 +166,10 @@ function readPins(table, directory) {
         (String(text).startsWith('-----BEGIN') ? p256Key : verifierKey)(String(text)),
       ),
     );
-    const ca =
-      'ca_file' in table
-        ? within('ca_file', () => trustAnchors(fs.readFileSync(resolve(directory, table.ca_file))))
-        : undefined;
+    const ca = within('ca_file', () => {
+      if ('ca_file' in table) return trustAnchors(fs.readFileSync(resolve(directory, table.ca_file)));
+      return comment ? trustAnchors(Buffer.from(comment)) : undefined;
+    });
     return {
       name: String(table.name),
       number: /** @type {number | undefined} */ (table.number),

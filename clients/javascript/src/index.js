@@ -20,7 +20,7 @@ export { LoginServer };
 /** @import { Call } from './group.js' */
 /**
  * @typedef {object} Options
- * @property {string} [key] A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
+ * @property {string} [key] A version such as `k2`, or the name of a [together.NAME] table. By default the oldest pinned key.
  * @property {'compressed' | 'uncompressed' | 'milagro' | 'miracl'} [encoding]
  */
 /** @typedef {string | Uint8Array} SigningKey */
@@ -125,7 +125,7 @@ export class Client {
    * Fetches the server share, and returns the server's side of a sign-in with `dta-client/browser`.
    * @param {Store} store Keeps devices, attempt counters and challenges.
    * @param {object} [options]
-   * @param {string} [options.key] The key that new devices get. Needed once several are pinned.
+   * @param {string} [options.key] The key that new devices get. By default the oldest pinned key.
    * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can sign in too.
    * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and sign-ins throw `Unavailable`
    *   until it is back.

@@ -6,7 +6,7 @@ export { checkStore, StoreError } from './store-check.js';
 export { LoginServer };
 export type Options = {
     /**
-     * A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
+     * A version such as `k2`, or the name of a [together.NAME] table. By default the oldest pinned key.
      */
     key?: string;
     encoding?: 'compressed' | 'uncompressed' | 'milagro' | 'miracl';
@@ -78,7 +78,7 @@ export declare class Client {
      * Fetches the server share, and returns the server's side of a sign-in with `dta-client/browser`.
      * @param {Store} store Keeps devices, attempt counters and challenges.
      * @param {object} [options]
-     * @param {string} [options.key] The key that new devices get. Needed once several are pinned.
+     * @param {string} [options.key] The key that new devices get. By default the oldest pinned key.
      * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can sign in too.
      * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and sign-ins throw `Unavailable`
      *   until it is back.

@@ -188,7 +188,7 @@ impl Client {
         Ok(keys.into_issued(share))
     }
 
-    /// Fetches each D-TA's client share for `identity`, encrypted to `recipient`. Uses the last key pinned for that
+    /// Fetches each D-TA's client share for `identity`, encrypted to `recipient`. Uses the oldest key pinned for that
     /// D-TA.
     ///
     /// Only the recipient can tell a good share from a wrong one. So in a group this waits for t parties, then briefly
@@ -460,8 +460,8 @@ impl Client {
         }
     }
 
-    /// The key version to request. If only one key is pinned, the request names it. A rotation at that D-TA then has no
-    /// effect until the new key is pinned too.
+    /// The key version to request. The request always names a pinned key, so a rotation at that D-TA has no effect
+    /// until the caller asks for the new key.
     fn version(
         &self,
         dta: &DtaClient,
@@ -469,10 +469,7 @@ impl Client {
     ) -> Result<Option<KeyVersion>, ClientError> {
         match which {
             KeySelection::Version(version) => Ok(Some(version)),
-            KeySelection::Only if dta.pinned().len() == 1 => {
-                Ok(dta.pinned().keys().next().copied())
-            }
-            KeySelection::Only => Ok(None),
+            KeySelection::Only => Ok(dta.pinned().keys().next().copied()),
             KeySelection::Together(name) => {
                 match self.key_combinations.version_of(name, dta.name()) {
                     Some(version) => Ok(Some(version)),

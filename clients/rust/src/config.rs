@@ -47,10 +47,13 @@ use crate::tls::TlsRoots;
 pub use error::ConfigError;
 pub use wire::address::Endpoint;
 
-/// Begins the comment in which `dta customer add` gives the path of the D-TA's private CA on the D-TA's own machine.
+/// Begins the comment in which `dta customer add` gives the certificates of the D-TA's private CA, as PEM on one line.
 ///
-/// It is not a key, because clients refuse keys that they do not know. Nor is it `ca_file`, because scripts add that
-/// key themselves, and the customer's machine lacks the file.
+/// It is not a key, because earlier clients refuse keys that they do not know.
+#[doc(hidden)]
+pub const CA_COMMENT: &str = "# CA: ";
+
+/// Begins the comment in which release 0.10.0 gave the path of that CA on the D-TA's own machine.
 #[doc(hidden)]
 pub const LOCAL_CA_COMMENT: &str = "# local CA: ";
 
@@ -149,12 +152,12 @@ impl Config {
         }
 
         let numbers: Vec<_> = file.dta.iter().map(|dta| dta.number).collect();
-        let local_cas = self::file::local_ca_files(text, file.dta.len());
+        let comments = self::file::lines_below_headers(text, file.dta.len());
         let dtas = file
             .dta
             .into_iter()
-            .zip(local_cas)
-            .map(|(dta, local_ca)| dta.or_local_ca(local_ca).validate(directory))
+            .zip(comments)
+            .map(|(dta, comment)| dta.validate(directory, comment))
             .collect::<Result<Vec<_>, _>>()?;
         check_distinct(&dtas, file.group.is_some())?;
 

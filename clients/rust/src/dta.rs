@@ -279,7 +279,7 @@ impl DtaClient {
         recipient: RecipientHex,
         proof: ProofVersion,
     ) -> Result<EncryptedClientShare, DtaError> {
-        let (key, pin) = self.pins.keys.last_key_value().ok_or(DtaError::Request)?;
+        let (key, pin) = self.pins.keys.first_key_value().ok_or(DtaError::Request)?;
         let request = ClientShareRequest {
             identity: *identity,
             key: Some(*key),
@@ -352,12 +352,12 @@ impl DtaClient {
         Ok(reply)
     }
 
-    /// The last pinned key, if it is a threshold share. The client cannot read that from a reply that only a device can
+    /// The oldest pinned key, if it is a threshold share. The client cannot read that from a reply that only a device can
     /// decrypt, so it asks the D-TA once.
     pub(crate) async fn pinned_threshold_share(&self, auth: &CallAuth) -> Option<KeyVersion> {
         let ask = || async { self.fetch_authority(auth).await.map(|reply| reply.parts) };
         let shares = self.threshold_shares.get_or_try_init(ask).await.ok()?;
-        let (key, _) = self.pins.keys.last_key_value()?;
+        let (key, _) = self.pins.keys.first_key_value()?;
         shares.iter().any(|share| share.key == *key).then_some(*key)
     }
 

@@ -117,12 +117,9 @@ impl ClientError {
                 Some(format!("the tables are: {known}"))
             }
             ClientError::UnknownTogether { .. } => Some("add the table, or choose a key with `--key`".into()),
-            ClientError::NotTogether { known, .. } if !known.is_empty() => {
+            ClientError::NotTogether { known, .. } => {
                 Some(format!("choose one of these tables with `--together`: {known}"))
             }
-            ClientError::NotTogether { .. } => Some(
-                "list the master keys to combine in a [together.NAME] table in customer.toml, then select that table".into(),
-            ),
             ClientError::Combine(error) => error.remedy().map(str::to_owned),
             ClientError::NoKey => {
                 Some("set `key_file` to your signing key; on a device, redeem a ticket instead".into())

@@ -27,7 +27,7 @@ pub fn from_config_error(error: ConfigError) -> Error {
 pub fn from_client_error(error: ClientError) -> Error {
     let remedy = match error.problem().map(|problem| problem.kind()) {
         Some(ProblemType::KeyUnknown) => Some(
-            "`dta request key` lists the keys in service; after a split or a rotation, use the new customer.toml".into(),
+            "`dta request key` lists the keys in service; after a split, use the new customer.toml; after a rotation, pin the new key, and remove the retired one".into(),
         ),
         _ => error.remedy(),
     };

@@ -9,8 +9,8 @@
 //! beta = "k1"
 //! ```
 //!
-//! Without such a table, the client combines keys in two cases only: each D-TA has just one pinned key, or all the keys
-//! have the same version.
+//! Without such a table, the client combines each D-TA's oldest pinned key, or the keys of the version that the caller
+//! names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,7 @@ use crate::group::DtaGroup;
 /// Selects the master keys to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum KeySelection<'a> {
-    /// Each D-TA's only key.
+    /// Each D-TA's oldest pinned key, so that pinning a new key changes nothing.
     #[default]
     Only,
     /// The keys of this version, at every D-TA.
@@ -48,7 +48,6 @@ impl From<KeyVersion> for KeySelection<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyCombinations {
     tables: BTreeMap<String, BTreeMap<String, KeyVersion>>,
-    several_pinned: bool,
     group: Option<DtaGroup>,
 }
 
@@ -64,7 +63,6 @@ impl KeyCombinations {
         };
         Ok(Self {
             tables: tables.into_iter().map(check).collect::<Result<_, _>>()?,
-            several_pinned: dtas.iter().any(|dta| dta.keys.len() > 1),
             group: None,
         })
     }
@@ -95,19 +93,13 @@ impl KeyCombinations {
     /// Whether shares made with these keys, one per D-TA, may be added.
     pub(crate) fn allows<'k>(&self, keys: impl Iterator<Item = (&'k str, KeyVersion)>) -> bool {
         let keys: BTreeMap<&str, KeyVersion> = keys.collect();
-        if !self.tables.is_empty() {
-            let same = |table: &BTreeMap<String, KeyVersion>| {
-                table.len() == keys.len()
-                    && table
-                        .iter()
-                        .all(|(dta, key)| keys.get(dta.as_str()) == Some(key))
-            };
-            return self.tables.values().any(same);
-        }
-
-        let mut versions = keys.values();
-        let first = versions.next();
-        !self.several_pinned || versions.all(|version| Some(version) == first)
+        let same = |table: &BTreeMap<String, KeyVersion>| {
+            table.len() == keys.len()
+                && table
+                    .iter()
+                    .all(|(dta, key)| keys.get(dta.as_str()) == Some(key))
+        };
+        self.tables.is_empty() || self.tables.values().any(same)
     }
 }
 

@@ -300,7 +300,7 @@ impl RegistryChangeError {
             }
             Self::UnknownMasterKey { .. } => "`dta customer show` lists the master keys",
             Self::LastKey { .. } => {
-                "create a new master key first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
+                "first create a new master key with `dta customer rotate`, or stop serving the customer with `dta customer suspend`"
             }
             Self::NeededByGroup { .. } => {
                 "old keys are wiped when the customer runs `dta request split --finish`. If this D-TA has left the \

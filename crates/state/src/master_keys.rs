@@ -14,7 +14,7 @@ use crate::change::{
     MasterKeySpec, NewMasterKey, RegistryChange, RegistryWrites, build_master_key, find_customer,
     version_after,
 };
-use crate::customer::{CustomerRecord, MasterKeyLifecycle, MasterKeyRecord};
+use crate::customer::{CustomerRecord, CustomerStatus, MasterKeyLifecycle, MasterKeyRecord};
 use crate::error::RegistryChangeError;
 use crate::identifiers::{CustomerId, MasterKeyVersion};
 use crate::registry::CustomerRegistry;
@@ -114,7 +114,7 @@ impl StateDir {
     /// remaining key becomes live again, which undoes a rotation.
     ///
     /// # Errors
-    /// When there is no such key, it is already retired, it is the only one in service, a group may need it, or the
+    /// When there is no such key, it is already retired, it is an active customer's only one, a group may need it, or the
     /// change cannot be written.
     pub fn retire_master_key(
         &mut self,
@@ -222,12 +222,13 @@ impl RegistryWrites {
     ) -> Result<MasterKeyRecord, RegistryChangeError> {
         let id = found.customer.clone();
         let version = found.version;
+        let is_active = find_customer(registry, &id)?.status == CustomerStatus::Active;
         match registry
             .served_keys_of(&found.customer)
             .filter(|other| other.version != version)
             .last()
         {
-            None if found.part.is_none() => {
+            None if found.part.is_none() && is_active => {
                 return Err(RegistryChangeError::LastKey { id, version });
             }
             Some(latest) if found.state == MasterKeyLifecycle::Live => {

@@ -1,4 +1,4 @@
-//! Sends a change of a customer to the authority, and prints the customer's report.
+//! Sends a change of a customer to the authority, and prints the change or the customer's report.
 
 use base::Result;
 use cli_support::operator_client::OperatorSocketArgs;
@@ -7,16 +7,13 @@ use operator_protocol::operator::{CustomerReport, MasterKeyReport, MasterKeyStat
 use quorum::Timestamp;
 use wire::api::KeyRole;
 
-pub(super) fn call_and_print(socket: &OperatorSocketArgs, op: OperatorOp) -> Result {
+/// Makes a change, and prints `done`, which says what has changed.
+pub(super) fn call_and_print(socket: &OperatorSocketArgs, op: OperatorOp, done: &str) -> Result {
     let report: CustomerReport = socket.call(op)?;
-    print_report(&report)
-}
-
-pub(super) fn print_report(report: &CustomerReport) -> Result {
     if is_json() {
-        return print_json(report);
+        return print_json(&report);
     }
-    print!("{}", describe(report));
+    println!("{done}");
     Ok(())
 }
 

@@ -6,8 +6,9 @@ mod signing_keys;
 
 use std::path::{Path, PathBuf};
 
+use base::error::conflict;
 use base::time::unix_seconds;
-use base::{Error, ExitKind, Result};
+use base::{Error, ExitKind, Result, text};
 use cli_support::confirmation::Question;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
@@ -17,7 +18,7 @@ use quorum::Timestamp;
 use thiserror::Error;
 use wire::api::{KeyRole, KeyVersion, RevocationList, Suite};
 
-use self::customer_report::{call_and_print, describe, print_report};
+use self::customer_report::{call_and_print, describe};
 use self::policy::PolicyCommand;
 use self::signing_keys::SigningKeyCommand;
 use crate::customer_keys::read_public_key;
@@ -46,8 +47,7 @@ pub(crate) enum CustomerCommand {
     Resume(CustomerNameArgs),
     /// Create a customer's next master key. Both keys are served until the old one is retired.
     ///
-    /// From then on, each request must name its master key in `key`. Prints the lines for the customer's customer.toml,
-    /// which pin both keys.
+    /// Prints the lines that pin the new key in the customer's customer.toml.
     #[command(after_help = "Example: dta customer rotate acme")]
     Rotate(CustomerRotateArgs),
     /// Permanently take a master key out of service and wipe its secret.
@@ -90,7 +90,7 @@ pub(crate) struct CustomerAddArgs {
     /// Print a complete customer.toml that names this file as the customer's private key. The file is not read.
     #[arg(long, value_name = "FILE")]
     key_file: Option<String>,
-    /// Name this CA file in the output, for a certificate that is not from a public CA.
+    /// Name this file as `ca_file`, in place of the CA that the D-TA knows.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
@@ -138,6 +138,9 @@ pub(crate) struct CustomerRetireArgs {
     /// D-TA has left the group, or the split was abandoned.
     #[arg(long)]
     force: bool,
+    /// Retire the key even if it may have been used in the last 30 days.
+    #[arg(long)]
+    even_if_in_use: bool,
     #[command(flatten)]
     socket: OperatorSocketArgs,
 }
@@ -147,14 +150,14 @@ pub(crate) fn run_customer(command: CustomerCommand) -> Result {
         CustomerCommand::Add(args) => add(args),
         CustomerCommand::Accept(args) => accept(&args),
         CustomerCommand::List(args) => list(&args.socket),
-        CustomerCommand::Show(args) => {
-            call_for_customer(&args, |name| OperatorOp::CustomerShow { name })
+        CustomerCommand::Show(args) => show(args),
+        CustomerCommand::Suspend(CustomerNameArgs { name, socket }) => {
+            let done = format!("{name}: suspended");
+            call_and_print(&socket, OperatorOp::CustomerSuspend { name }, &done)
         }
-        CustomerCommand::Suspend(args) => {
-            call_for_customer(&args, |name| OperatorOp::CustomerSuspend { name })
-        }
-        CustomerCommand::Resume(args) => {
-            call_for_customer(&args, |name| OperatorOp::CustomerResume { name })
+        CustomerCommand::Resume(CustomerNameArgs { name, socket }) => {
+            let done = format!("{name}: active");
+            call_and_print(&socket, OperatorOp::CustomerResume { name }, &done)
         }
         CustomerCommand::Rotate(args) => rotate(args),
         CustomerCommand::Retire(args) => retire(args),
@@ -217,23 +220,43 @@ fn add(args: CustomerAddArgs) -> Result {
             .unwrap_or_default()
     };
     let ca_line = match args.ca_file {
-        None => local_ca_comment(&args.socket).unwrap_or_default(),
+        None => ca_comment(&args.socket).unwrap_or_default(),
         given => line("ca_file", given),
     };
     let head = format!("{}[[dta]]\n{ca_line}", line("key_file", args.key_file));
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
 
-    print_customer_config(&report)
+    let done = format!(
+        "added {}; the customer adds these lines to its customer.toml:",
+        report.name
+    );
+    print_for_customer(&report, &done, &report.customer_toml)
 }
 
-/// The line that names the private CA of this D-TA's certificate, for a customer on this machine.
-fn local_ca_comment(socket: &OperatorSocketArgs) -> Option<String> {
+/// The line with the private CA of this D-TA's certificate.
+fn ca_comment(socket: &OperatorSocketArgs) -> Option<String> {
     let file = install::proxy_ca(&socket.instance().ok()??)?;
-    let file = std::path::absolute(file).ok()?.display().to_string();
-    eprintln!("send the customer {file} too; its `ca_file` must name that copy");
-    // A comment cannot hold a control character.
-    (!file.contains(char::is_control))
-        .then(|| format!("{}{file}\n", client::config::LOCAL_CA_COMMENT))
+    let mut line = client::config::CA_COMMENT.to_owned();
+    for block in text::find_blocks(&text::read(&file).ok()?) {
+        if block.label == "CERTIFICATE" {
+            line += &block.to_pem().replace('\n', "");
+        }
+    }
+    Some(line + "\n")
+}
+
+fn show(args: CustomerNameArgs) -> Result {
+    let mut report: CustomerReport = args
+        .socket
+        .call(OperatorOp::CustomerShow { name: args.name })?;
+    if !is_json() {
+        print!("{}", describe(&report));
+        return Ok(());
+    }
+
+    let head = format!("[[dta]]\n{}", ca_comment(&args.socket).unwrap_or_default());
+    report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
+    print_json(&report)
 }
 
 const NU_NOTE: &str = "suite NU: an unmodified MIRACL Core device hashes the raw id, and cannot sign in with a time permit";
@@ -270,33 +293,65 @@ fn rotate(args: CustomerRotateArgs) -> Result {
         suite: args.suite,
     };
     let report: CustomerReport = args.socket.call(op)?;
-    print_customer_config(&report)
+    let newest = report
+        .keys
+        .iter()
+        .map(|key| &key.info)
+        .max_by_key(|info| info.key);
+    let info = newest.ok_or_else(|| Error::new(ExitKind::Failed, "the authority sent no key"))?;
+
+    let done = format!(
+        "{}: created master key {}; the customer adds these lines to the end of this D-TA's section in its customer.toml:",
+        report.name, info.key
+    );
+    let lines = format!(
+        "\n[dta.keys.{}]\ncommitment = \"{}\"\nsuite = \"{}\"\n",
+        info.key, info.commitment, info.suite
+    );
+    print_for_customer(&report, &done, &lines)
 }
 
 fn retire(args: CustomerRetireArgs) -> Result {
+    let key = args.key;
     match args.yes {
-        Some(yes) if yes == args.key => {}
-        Some(yes) => return Err(CustomerCommandError::NamesDiffer { key: args.key, yes }.into()),
-        None => confirm_retirement(&args)?,
+        Some(yes) if yes != key => {
+            return Err(CustomerCommandError::NamesDiffer { key, yes }.into());
+        }
+        Some(_) => {}
+        None => Question::RetireKey.ensure_can_ask()?,
     }
 
+    let name = args.name.clone();
+    let report: CustomerReport = args.socket.call(OperatorOp::CustomerShow { name })?;
+
+    // A script needs --yes anyway, so that flag cannot also stand for this.
+    let mut served = report
+        .keys
+        .iter()
+        .filter(|one| one.state != MasterKeyState::Retired);
+    if !args.even_if_in_use
+        && served.any(|one| one.info.key == key)
+        && let Some(used) = recent_use(&report, key, unix_seconds())
+    {
+        let what = format!(
+            "{} may still need {key} ({used}), so it was not retired",
+            args.name
+        );
+        return Err(conflict(what).remedy_is(
+            "once the customer confirms that no device needs the key, pass --even-if-in-use",
+        ));
+    }
+    if args.yes.is_none() {
+        confirm_retirement(&args, &report)?;
+    }
+
+    let done = format!("{}: retired master key {key}", args.name);
     let op = OperatorOp::CustomerRetire {
         name: args.name,
-        key: args.key,
+        key,
         force: args.force,
     };
-    let report: CustomerReport = args.socket.call(op)?;
-
-    if args.yes.is_some()
-        && let Some(used) = recent_use(&report, args.key, unix_seconds())
-    {
-        let warning = format!(
-            "{} is retired, but {} may still need it ({used}). Only an earlier backup restores it",
-            args.key, report.name
-        );
-        terminal_io::print_diagnostic("warning: ", &warning);
-    }
-    print_report(&report)
+    call_and_print(&args.socket, op, &done)
 }
 
 /// A master key that has issued within this many days counts as in use. A starting authority reads back 32 days.
@@ -322,16 +377,11 @@ fn recent_use(report: &CustomerReport, key: KeyVersion, now: u64) -> Option<Stri
 }
 
 /// Shows what will be lost and each key's last use, and asks the operator to type the customer's name.
-fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
-    Question::RetireKey.ensure_can_ask()?;
-    let name = args.name.clone();
-    let report: CustomerReport = args.socket.call(OperatorOp::CustomerShow { name })?;
-    eprint!("{}", describe(&report));
-
+fn confirm_retirement(args: &CustomerRetireArgs, report: &CustomerReport) -> Result {
     let keys = report.keys.iter();
     for master in keys.filter(|master| master.state != MasterKeyState::Retired) {
         let key = master.info.key;
-        let used = recent_use(&report, key, unix_seconds())
+        let used = recent_use(report, key, unix_seconds())
             .unwrap_or_else(|| format!("not used in the last {IN_USE_DAYS} days"));
         terminal_io::print_diagnostic(&format!("{key}: "), &used);
     }
@@ -347,20 +397,22 @@ fn confirm_retirement(args: &CustomerRetireArgs) -> Result {
     let question = format!("Type the customer's name to retire {}: ", args.key);
     let typed = Question::RetireKey.ask_for_name(&question)?;
     if typed != args.name {
-        return Err(CustomerCommandError::NotConfirmed { name: report.name }.into());
+        return Err(CustomerCommandError::NotConfirmed {
+            name: args.name.clone(),
+        }
+        .into());
     }
     Ok(())
 }
 
-fn print_customer_config(report: &CustomerReport) -> Result {
+fn print_for_customer(report: &CustomerReport, done: &str, lines: &str) -> Result {
     if is_json() {
         return print_json(report);
     }
 
     // Standard output carries only what the customer needs, so that it can be redirected to a file.
-    eprint!("{}", describe(report));
-    eprintln!("the customer adds these lines to its customer.toml:");
-    print!("{}", report.customer_toml);
+    terminal_io::print_diagnostic("", done);
+    print!("{lines}");
     Ok(())
 }
 
@@ -425,10 +477,6 @@ fn revocations(socket: &OperatorSocketArgs, name: &str) -> Result {
         println!("  {}  from {} on", info.identity, info.effective_from);
     }
     Ok(())
-}
-
-fn call_for_customer(args: &CustomerNameArgs, op: impl FnOnce(String) -> OperatorOp) -> Result {
-    call_and_print(&args.socket, op(args.name.clone()))
 }
 
 fn read_key(path: &Path) -> Result<String> {

@@ -79,8 +79,25 @@ pub(super) fn run(command: PolicyCommand) -> Result {
                 );
             }
 
-            print(&report)
+            if is_json() {
+                return print(&report);
+            }
+            let new = report.policy.as_ref().unwrap_or(&old);
+            println!("{}: {}", report.name, describe_change(&old, new));
+            Ok(())
         }
+    }
+}
+
+/// Names the settings in which two policies differ.
+fn describe_change(old: &CustomerPolicy, new: &CustomerPolicy) -> String {
+    let [old, new] = [old, new].map(|policy| serde_json::json!(policy));
+    let settings = new.as_object().into_iter().flatten();
+    let changed = settings.filter(|(key, value)| old[key.as_str()] != **value);
+
+    match Vec::from_iter(changed.map(|(key, _)| key.as_str())).join(", ") {
+        keys if keys.is_empty() => "the policy is unchanged".to_owned(),
+        keys => format!("changed {keys} in the policy"),
     }
 }
 

@@ -98,13 +98,15 @@ pub(super) fn run(command: SigningKeyCommand) -> Result {
     match command {
         SigningKeyCommand::Add(args) => add(&args),
         SigningKeyCommand::Order(args) => write_request(&args),
-        SigningKeyCommand::Revoke(args) => call_and_print(
-            &args.socket,
-            OperatorOp::KeyRevoke {
-                name: args.name,
-                keyid: args.keyid.to_string(),
-            },
-        ),
+        SigningKeyCommand::Revoke(KeyRevokeArgs {
+            name,
+            keyid,
+            socket,
+        }) => {
+            let done = format!("{name}: revoked signing key {keyid}");
+            let keyid = keyid.to_string();
+            call_and_print(&socket, OperatorOp::KeyRevoke { name, keyid }, &done)
+        }
     }
 }
 
@@ -140,7 +142,13 @@ fn add(args: &KeyAddArgs) -> Result {
         order: text,
         approved,
     };
-    call_and_print(&args.socket, op)
+    let roles = Vec::from_iter(request.roles.iter().map(ToString::to_string)).join(", ");
+    let done = format!(
+        "{}: added signing key {} ({roles})",
+        args.name,
+        request.key.keyid()
+    );
+    call_and_print(&args.socket, op, &done)
 }
 
 fn write_request(args: &WriteKeyRequestArgs) -> Result {

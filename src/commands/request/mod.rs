@@ -151,7 +151,7 @@ impl DtaSelectionArgs {
 /// Which master keys to use.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct MasterKeyArgs {
-    /// The master key's version, e.g. k2. Not needed if there is only one.
+    /// The master key's version, e.g. k2 [default: the oldest pinned key].
     #[arg(long, value_name = "VERSION")]
     key: Option<KeyVersion>,
     /// Select a named combination of master keys, defined under [together.NAME] in the configuration. Use this if the

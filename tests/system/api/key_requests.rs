@@ -65,7 +65,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_request() 
     let shown = dta.operator(&add).ok();
     let keyid = next.key.verifying_key().keyid();
     assert!(
-        shown.contains(&format!("signing key {keyid} ed25519\n    permit\n")),
+        shown.contains(&format!("acme: added signing key {keyid} (permit)\n")),
         "{shown}"
     );
     next.wait_until_known(&dta);

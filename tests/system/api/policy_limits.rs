@@ -77,7 +77,10 @@ fn a_policy_is_shown_as_the_file_that_sets_it_and_is_logged_and_there_after_a_re
         .replace("permit_window_days = 7", "permit_window_days = 31")
         .replace("origins = []", "origins = [\"https://app.example\"]");
     let after = set(&dta, &customer, &wanted).ok();
-    assert_eq!(after, wanted);
+    for part in ["acme: changed ", "origins", "permit_window_days"] {
+        assert_contains(&after, part);
+    }
+    assert_eq!(dta.operator("customer policy show acme").ok(), wanted);
     assert_eq!(permits(&dta, &customer, 1, 31).status, 200);
 
     let complaint = |policy: &str, code: i32| set(&dta, &customer, policy).failed(code);

@@ -82,31 +82,6 @@ impl<'a> RotationDevice<'a> {
 const TOGETHER: &str = "\n[together.before]\nleft = \"k1\"\nright = \"k1\"\n\
                         \n[together.after]\nleft = \"k2\"\nright = \"k1\"\n";
 
-/// Masks keys and ports, which differ in each run.
-fn without_keys_and_ports(printed: &str) -> String {
-    let mut text = String::new();
-    for line in printed.lines() {
-        if let Some((before, _)) = line.split_once("node_key = ") {
-            text.push_str(&format!("{before}node_key = \"NODE KEY\"\n"));
-            continue;
-        }
-        if let Some((before, after)) = line.split_once("  signing key ") {
-            let (_, algorithm) = after.split_once(' ').unwrap();
-            text.push_str(&format!("{before}  signing key KEYID {algorithm}\n"));
-            continue;
-        }
-        let ends = line.len() - line.trim_end_matches(['"', '/']).len();
-        let (body, end) = line.split_at(line.len() - ends);
-        let digits = body.len() - body.trim_end_matches(|c: char| c.is_ascii_digit()).len();
-        match body[..body.len() - digits].strip_suffix(':') {
-            Some(before) if digits > 3 => text.push_str(&format!("{before}:PORT{end}")),
-            _ => text.push_str(line),
-        }
-        text.push('\n');
-    }
-    text
-}
-
 #[test]
 fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let mut left = Dta::unlocked("left");
@@ -120,9 +95,6 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let alice = RotationDevice::enroll(&customer, "alice", &[]);
 
     let printed = left.operator("customer rotate acme").ok();
-    for wanted in ["[dta.keys.k1]", "[dta.keys.k2]"] {
-        assert!(printed.contains(wanted), "{printed}");
-    }
     let screens = format!("$ dta customer rotate acme\n{printed}\n");
     // A customer that knows only the old key carries on as before.
     customer
@@ -134,9 +106,24 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let detail = answer.json()["detail"].clone();
     assert_eq!(detail, "set `key` to one of the master keys k1, k2");
 
+    // The printed lines pin the new key, and that changes nothing until the customer asks for it.
+    let config = std::fs::read_to_string(customer.path("customer.toml")).unwrap();
+    let (lefts, rights) = config.rsplit_once("[[dta]]").unwrap();
+    write_private(
+        &customer.path("customer.toml"),
+        &format!("{lefts}{printed}\n[[dta]]{rights}"),
+    );
+    let unchanged = customer.arg("unchanged.share");
+    customer
+        .request(&format!("server-share --out {unchanged:?}"))
+        .ok();
+    assert_eq!(
+        std::fs::read(unchanged).unwrap(),
+        std::fs::read(&before).unwrap()
+    );
+    customer.request("server-share --dta left --key k2").ok();
+
     customer.pin_again(&[&left, &right], TOGETHER);
-    let said = customer.request("server-share").failed(4);
-    assert!(said.contains("k1, k2"), "{said}");
     let after = customer.arg("after.share");
     let new = ["--together", "after"];
     customer
@@ -161,23 +148,15 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
         };
         assert!(said.contains(missing), "{said}");
     }
-    let retire = "customer retire acme k1 --yes k1";
-    let said = left.operator(retire).ok();
-    for wanted in [
-        "master key k1 (suite RO), retired",
-        "master key k2 (suite RO), live",
-    ] {
-        assert!(said.contains(wanted), "{said}");
-    }
-    // The table of shares issued per day changes daily.
-    let (shown, _) = said.split_once("  issued on").unwrap();
-    let screens = format!("{screens}$ dta customer retire acme k1 --yes k1\n{shown}");
-    assert_golden("rotate.txt", &without_keys_and_ports(&screens));
+    let retire = "customer retire acme k1 --yes k1 --even-if-in-use";
+    let screens = format!("{screens}$ dta {retire}\n{}", left.operator(retire).ok());
+    assert_golden("rotate.txt", &screens);
     let said = alice.login(&old_server, &old).failed(4);
     let gone = "there is no master key k1; available keys: k2";
     assert!(said.contains(gone), "{said}");
     bob.login(&new_server, &new).ok();
-    let said = left.operator("customer retire acme k2 --yes k2").failed(6);
+    let retire_the_last = "customer retire acme k2 --yes k2 --even-if-in-use";
+    let said = left.operator(retire_the_last).failed(6);
     assert!(said.contains("dta customer rotate"), "{said}");
 
     // A retired key does not come back after a restart.
@@ -196,6 +175,21 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     };
     assert_eq!(of("master-key-created")[1], ("k2".into(), "rotated".into()));
     assert_eq!(of("master-key-retired")[0].0, "k1");
+
+    // A customer that leaves needs no further key, and can read that its last one is wiped.
+    assert_eq!(
+        left.operator("customer suspend acme").ok(),
+        "acme: suspended\n"
+    );
+    assert_eq!(
+        left.operator(retire_the_last).ok(),
+        "acme: retired master key k2\n"
+    );
+    left.wait_for_checkpoint();
+    let statement = customer.request("log --dta left").ok();
+    assert!(statement.contains("retired"), "{statement}");
+    left.operator("lock").ok();
+    left.unlock(&[1, 2]);
 }
 
 #[test]
@@ -208,13 +202,13 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
     let ask = |dta: &Dta, key: &str| {
         dta.on_terminal(
             "vt100",
-            &format!("customer retire acme {key:?} --socket {socket:?}"),
+            &format!("customer retire acme {key:?} --even-if-in-use --socket {socket:?}"),
         )
     };
-    let warnings = |dta: &Dta, key: &str| {
-        let output = dta.operator(&format!("customer retire acme {key:?} --yes {key:?}"));
-        assert_eq!(output.code, 0, "{}", output.stderr);
-        output.stderr
+    let retire = |dta: &Dta, key: &str, flags: &str| {
+        dta.operator(&format!(
+            "customer retire acme {key:?} --yes {key:?} {flags}"
+        ))
     };
 
     // Each of three keys issues one kind of thing, and is retired once it has a successor.
@@ -237,18 +231,19 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
         dta.authority.as_mut().unwrap().terminate();
         dta.start_authority();
         dta.unlock(&[1, 2]);
-        let printed = warnings(&dta, key);
-        let warning = format!("warning: {key} is retired, but acme may still need it (last used");
-        assert!(printed.contains(&warning), "{printed}");
+        let printed = retire(&dta, key, "--force").failed(6);
+        let refusal = format!("acme may still need {key} (last used");
+        assert!(printed.contains(&refusal), "{printed}");
+        retire(&dta, key, "--even-if-in-use").ok();
     }
 
     dta.operator(rotate).ok();
-    assert_eq!(warnings(&dta, "k4"), "");
+    retire(&dta, "k4", "").ok();
 
     dta.operator(rotate).ok();
     let mut terminal = ask(&dta, "k5");
     terminal.answer("Type the customer's name", "acme");
-    terminal.expect("master key k5 (suite RO), retired");
+    terminal.expect("acme: retired master key k5");
     terminal.end().ok();
 }
 

@@ -55,7 +55,18 @@ impl FullDiskDta {
     /// Retires the latest key, with the disk full from write `at` on.
     fn retire_at(&self, at: usize) -> (CommandOutput, usize) {
         let key = self.served().pop().unwrap();
-        self.run_at(at, &["customer", "retire", "acme", &key, "--yes", &key])
+        self.run_at(
+            at,
+            &[
+                "customer",
+                "retire",
+                "acme",
+                &key,
+                "--yes",
+                &key,
+                "--even-if-in-use",
+            ],
+        )
     }
 
     fn report(&self) -> Value {
@@ -102,7 +113,7 @@ impl FullDiskDta {
     /// Goes back to serving only k1.
     fn take_back(&self) {
         for key in self.served().iter().filter(|key| *key != "k1") {
-            let retire = format!("customer retire acme {key:?} --yes {key:?}");
+            let retire = format!("customer retire acme {key:?} --yes {key:?} --even-if-in-use");
             self.solo.dta.operator(&retire).ok();
         }
         assert_eq!(self.served(), ["k1"]);

@@ -200,13 +200,17 @@ fn a_new_customers_section_works_here_elsewhere_and_with_an_added_ca_file() {
         { echo 'key_file = "shop.key"'; dta customer add shop --key shop.pub --json | jq -er .customer_toml; } >plain.toml
         timeout 100 sh -c 'until dta request key --config plain.toml; do sleep 0.2; done'
 
-        # A `ca_file` replaces the local CA, even if it is missing.
+        # A `ca_file` replaces the printed CA, even if it is missing.
         with_ca() { sed "s|^\[\[dta\]\]$|&\nca_file = '$1'|" plain.toml >edited.toml; dta request key --config edited.toml; }
         with_ca missing.pem 2>said || { grep -q missing.pem said && echo "missing: refused"; }
 
         # From here on, this is the customer's machine, which lacks the operator's files.
         mv "$ca" copy.pem
         with_ca copy.pem
+        dta request key --config plain.toml
+        sed "s|^# CA: .*|# local CA: $PWD/copy.pem|" plain.toml >of-0.10.0.toml
+        dta request key --config of-0.10.0.toml
+        sed -i '/^# CA: /d' plain.toml
         SSL_CERT_FILE=$PWD/copy.pem dta request key --config plain.toml
         dta request key --config plain.toml 2>said || { grep -q UnknownIssuer said && echo "no CA: refused"; }
         "#;

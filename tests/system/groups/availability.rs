@@ -165,10 +165,7 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
     // North has been through one more split than in the guide.
     let retire = page.block("If a member is lost", 3).replace("k2", "k3");
     let printed = at_operator(north, &acme, &retire).ok();
-    assert!(
-        printed.contains("master key k3 (suite RO), retired"),
-        "{printed}"
-    );
+    assert!(printed.contains("retired master key k3"), "{printed}");
 
     for dta in &dtas {
         dta.audit_verify().ok();

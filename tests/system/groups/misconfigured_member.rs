@@ -220,9 +220,10 @@ impl GroupFixture {
                 .customers()
                 .into_iter()
                 .for_each(|customer| self.change_signing_key(customer, odd)),
-            Misconfiguration::Part => {
-                self.operate(odd, "dta customer retire $C k2 --yes k2 --force")
-            }
+            Misconfiguration::Part => self.operate(
+                odd,
+                "dta customer retire $C k2 --yes k2 --force --even-if-in-use",
+            ),
             Misconfiguration::SigningKey => {
                 for customer in self.customers() {
                     let key =

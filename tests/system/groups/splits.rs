@@ -289,8 +289,10 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     for key in ["k1", "k2"] {
         assert_contains(
             flat(
-                east.operator(&format!("customer retire acme {key:?} --yes {key:?}"))
-                    .failed(6),
+                east.operator(&format!(
+                    "customer retire acme {key:?} --yes {key:?} --even-if-in-use"
+                ))
+                .failed(6),
             ),
             "pass --force",
         );
@@ -344,7 +346,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         dta.audit_verify().ok();
     }
     assert_contains(
-        east.operator("customer retire acme k2 --yes k2 --force")
+        east.operator("customer retire acme k2 --yes k2 --force --even-if-in-use")
             .ok(),
         "retired",
     );
@@ -784,7 +786,9 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     customer.finish_split(&all);
 
     // A rotation keeps the threshold, and a holder elsewhere sees today's group.
-    all[2].sh("dta customer retire acme k1 --yes k1").ok();
+    all[2]
+        .sh("dta customer retire acme k1 --yes k1 --even-if-in-use")
+        .ok();
     for dta in all {
         dta.sh("dta customer rotate acme").ok();
     }

@@ -142,7 +142,8 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_down() {
     assert_device_moves(&instance, "ben");
 
     for dta in &instance.dtas {
-        dta.operator("customer retire login k1 --yes k1").ok();
+        dta.operator("customer retire login k1 --yes k1 --even-if-in-use")
+            .ok();
     }
     instance.write(&file, &instance.read(&file).replace("2999", "2020"));
     instance.start_verifier();

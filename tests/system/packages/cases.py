@@ -161,6 +161,7 @@ UNTRUSTED = "the TLS handshake failed"
 TIMED_OUT = "timed out|did not answer within"
 BY_PROXY = r"HTTPS_PROXY 127\.0\.0\.1:\d+: the proxy answered 403.*set NO_PROXY="
 NODE_KEY = repr(pinned("node_key"))
+K2 = f'suite = "RO"\ncommitment = "{pinned("commitment")}"'
 OUTAGE = "(Unavailable: .*|is unavailable): a proxy or load balancer answered with status"
 USER_AGENT = b"user-agent: dta-client\r\n"
 ONCE = top("attempts = 1")
@@ -234,6 +235,9 @@ CASES = [
     taken("a port with a leading zero", value("url", ":0".join(pinned("url").rsplit(":", 1)))),
     taken("a commitment in capitals", value("commitment", pinned("commitment").upper())),
     taken("a table of keys", end(f'[together.now]\n"{pinned("name")}" = "k1"')),
+    taken("a newer key, which nobody asks for",
+          lambda text: text.replace("[dta.keys.k1]", f"[dta.keys.k2]\n{K2}\n[dta.keys.k1]")),
+    taken("the CA in a comment", line("ca_file", "# CA: " + " ".join(Path(pinned("ca_file")).read_text().split()))),
     taken("a signing key as DER", value("key_file", "customer.der")),
     taken("a signing key in UTF-16", value("key_file", "customer.utf16")),
     taken("a signing key from OpenSSH", value("key_file", "customer.ssh")),
@@ -257,6 +261,7 @@ CASES = [
     refused("an empty path as ca_file", value("ca_file", ""), "ca_file|cannot read"),
     refused("a ca_file without a certificate", value("ca_file", "customer.key"), "at least one PEM certificate"),
     refused("a ca_file that is damaged", value("ca_file", "damaged.pem"), "ca_file"),
+    refused("a comment without its CA", line("ca_file", "# CA: none"), "at least one PEM certificate"),
     refused("no node key", line("node_key", ""), "exactly one of"),
     refused("two node keys", line("node_key", f'node_key = {NODE_KEY}\nnode_key_p256 = "x"'), "exactly one of"),
     refused("a node key of the other kind", line("node_key", f"node_key_p256 = {NODE_KEY}"), "node_key_p256"),

@@ -88,7 +88,10 @@ fn each_change_by_an_operator_is_logged_before_its_answer_and_none_compromises_a
             "policy-changed",
         ),
         ("customer rotate acme", "master-key-created"),
-        ("customer retire acme k1 --yes k1", "master-key-retired"),
+        (
+            "customer retire acme k1 --yes k1 --even-if-in-use",
+            "master-key-retired",
+        ),
         (&*format!("customer key revoke acme {keyid}"), "key-revoked"),
         ("backup --out east.backup", "backup-made"),
         (

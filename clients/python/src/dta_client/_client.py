@@ -30,7 +30,7 @@ _CHUNK = 256
 class Client:
     """Create one client and share it between threads.
 
-    `key` is a version such as "k2", or the name of a [together.NAME] table. It is needed once several keys are pinned.
+    `key` is a version such as "k2", or the name of a [together.NAME] table. The default is the oldest pinned key.
     `signing_key` is the content of a key file. With it, `key_file` is not read.
     """
 

@@ -86,13 +86,15 @@ class Config:
     def __init__(self, path: Path, signing_key: str | bytes | None = None) -> None:
         directory = path.absolute().parent
         with _within(path):
-            table = _checked(json.loads(mpin("toml", path.read_bytes())), _TOP)
+            file = path.read_bytes()
+            table = _checked(json.loads(mpin("toml", file)), _TOP)
             self.timeout = min(_count(table, "timeout_seconds", 15), _MOST_SECONDS)
             self.attempts = _count(table, "attempts", 3)
             self.deadline = min(_count(table, "deadline_seconds", 60), _MOST_SECONDS)
             if self.attempts >= 1 << 32:
                 raise ValueError("attempts: expected at most 4294967295")
-            self.dtas = [_pins(dta, directory) for dta in table["dta"]]
+            cas = _ca_comments(file, len(table["dta"]))
+            self.dtas = [_pins(dta, directory, ca) for dta, ca in zip(table["dta"], cas, strict=True)]
             _check_distinct(self.dtas, "group" in table)
             self.group = _group(table, self.dtas)
             self._together: dict[str, dict[str, str]] = table.get("together", {})
@@ -104,11 +106,11 @@ class Config:
         self.key = _signing_key(source)
 
     def master_keys(self, which: str | None) -> list[MasterKey]:
-        """Picks one master key per D-TA: by [together.NAME] table, by version, or the only pinned key."""
+        """Picks one master key per D-TA: by [together.NAME] table, by version, or the oldest pinned key."""
         keys = []
         for dta in self.dtas:
-            only = next(iter(dta.keys)) if len(dta.keys) == 1 else ""
-            version = self._together.get(which, {}).get(dta.name, which) if which else only
+            oldest = min(dta.keys, key=lambda version: int(version[1:]), default="")
+            version = self._together.get(which, {}).get(dta.name, which) if which else oldest
             if version not in dta.keys:
                 raise ConfigError(f"D-TA {dta.name}: pass key= with one of {[*dta.keys, *self._together]}")
             keys.append(dta.keys[version])
@@ -159,7 +161,13 @@ def _count(table: dict[str, Any], key: str, usual: int) -> int:
     return count
 
 
-def _pins(table: Any, directory: Path) -> Pins:
+def _ca_comments(file: bytes, count: int) -> list[bytes]:
+    """The PEM in the comment right below each `[[dta]]`. No operator's lines may choose another D-TA's CA."""
+    found: list[bytes] = re.findall(rb"^[ \t]*\[\[dta\]\][ \t\r]*$(?:\n# CA: (.*))?", mpin("text", file), re.MULTILINE)
+    return found if len(found) == count else [b""] * count
+
+
+def _pins(table: Any, directory: Path, ca: bytes) -> Pins:
     name = _checked(table, _DTA)["name"]
     if not re.fullmatch(r"[^\x00-\x1f\x7f-\x9f]{1,64}", name):
         raise ValueError("dta: name: expected 1 to 64 characters and no control characters")
@@ -176,7 +184,7 @@ def _pins(table: Any, directory: Path) -> Pins:
             for text in table.get("more_node_keys", []):
                 node_keys.append(_keys.p256_key(text) if text.startswith("-----BEGIN") else _keys.verifier_key(text))
         with _within("ca_file"):
-            roots = _tls.Roots((directory / table["ca_file"]).read_bytes() if "ca_file" in table else None)
+            roots = _tls.Roots((directory / table["ca_file"]).read_bytes() if "ca_file" in table else ca or None)
         keys = {version: _master_key(version, key) for version, key in table.get("keys", {}).items()}
         return Pins(name, endpoint, roots, table["authority"].lower(), node_keys, keys, table.get("customer"))
 

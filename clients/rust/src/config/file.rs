@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use wire::api::CommitmentHex;
 use wire::keys::VerifyingKey;
 
-use super::{ConfigError, DtaPins, Endpoint, KeyPin, LOCAL_CA_COMMENT, read};
+use super::{CA_COMMENT, ConfigError, DtaPins, Endpoint, KeyPin, LOCAL_CA_COMMENT, read};
 use crate::group::DtaGroup;
 use crate::retry::RetryPolicy;
 use crate::tls::TlsRoots;
@@ -84,38 +84,25 @@ struct KeyPinTable {
     commitment: String,
 }
 
-/// For each of the `count` tables `[[dta]]` in `text`, the file that its [`LOCAL_CA_COMMENT`] names, if it exists here.
+/// For each of the `count` tables `[[dta]]` in `text`, the line that may be a comment with its CA.
 ///
 /// Each table comes from another operator, who must not choose the CA of any other D-TA. So the comment counts only
 /// right below a table's header, and none counts if the headers cannot be matched with the tables.
-pub(super) fn local_ca_files(text: &str, count: usize) -> Vec<Option<PathBuf>> {
-    let next_lines = text.lines().skip(1).chain([""]);
-    let files: Vec<_> = text
-        .lines()
-        .zip(next_lines)
-        .filter(|(line, _)| line.trim() == "[[dta]]")
-        .map(|(_, next)| {
-            next.strip_prefix(LOCAL_CA_COMMENT)
-                .map(PathBuf::from)
-                .filter(|file| file.is_absolute() && file.is_file())
-        })
-        .collect();
+pub(super) fn lines_below_headers(text: &str, count: usize) -> Vec<&str> {
+    let pairs = text.lines().zip(text.lines().skip(1).chain([""]));
+    let headers = pairs.filter(|(line, _)| line.trim() == "[[dta]]");
+    let below = Vec::from_iter(headers.map(|(_, next)| next));
 
-    if files.len() == count {
-        files
+    if below.len() == count {
+        below
     } else {
-        vec![None; count]
+        vec![""; count]
     }
 }
 
 impl DtaTable {
-    /// Takes `local_ca` if the table has no `ca_file`.
-    pub(super) fn or_local_ca(mut self, local_ca: Option<PathBuf>) -> Self {
-        self.ca_file = self.ca_file.or(local_ca);
-        self
-    }
-
-    pub(super) fn validate(self, directory: &Path) -> Result<DtaPins, ConfigError> {
+    /// `comment` is the line below the table's header.
+    pub(super) fn validate(self, directory: &Path, comment: &str) -> Result<DtaPins, ConfigError> {
         let prefix = format!("dta {}", self.name);
         let at = |key: &str| format!("{prefix}: {key}");
         let length = self.name.chars().count();
@@ -155,14 +142,14 @@ impl DtaTable {
         });
         let more_node_keys = further.collect::<Result<_, _>>()?;
 
-        let roots = match &self.ca_file {
-            None => TlsRoots::system(),
-            Some(file) => {
-                let file = directory.join(file);
-                TlsRoots::from_pem(&read(&file)?)
-                    .map_err(|reason| ConfigError::value(at("ca_file"), reason))?
-            }
+        let local_ca = comment.strip_prefix(LOCAL_CA_COMMENT).map(PathBuf::from);
+        let local_ca = local_ca.filter(|file| file.is_absolute() && file.is_file());
+        let roots = match (self.ca_file.or(local_ca), comment.strip_prefix(CA_COMMENT)) {
+            (Some(file), _) => TlsRoots::from_pem(&read(&directory.join(file))?),
+            (None, Some(pem)) => TlsRoots::from_pem(pem),
+            (None, None) => Ok(TlsRoots::system()),
         };
+        let roots = roots.map_err(|reason| ConfigError::value(at("ca_file"), reason))?;
 
         let mut keys = BTreeMap::new();
         for (version, table) in self.keys {

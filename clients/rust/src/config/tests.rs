@@ -268,19 +268,20 @@ fn a_value_of_the_wrong_type_is_reported_with_its_line() {
 }
 
 #[test]
-fn a_local_ca_counts_only_for_the_table_whose_header_it_follows() {
-    let ca = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-    let comment = format!("{}{}\n", super::LOCAL_CA_COMMENT, ca.display());
-    let east = "[[dta]]\nname = 'east'\n";
-    let files = |west: String| super::file::local_ca_files(&format!("{east}{west}"), 2);
+fn a_ca_counts_only_for_the_table_whose_header_it_follows() {
+    let text = |west: &str| format!("[[dta]]\nname = 'east'\n{west}");
+    let has_ca = |west: &str| {
+        let text = text(west);
+        let below = super::file::lines_below_headers(&text, 2);
+        Vec::from_iter(below.iter().map(|line| line.starts_with(super::CA_COMMENT)))
+    };
 
-    assert_eq!(files(format!("[[dta]]\n{comment}")), [None, Some(ca)]);
+    assert_eq!(has_ca("[[dta]]\n# CA: x\n"), [false, true]);
     for west in [
-        format!("{comment}[[dta]]\n"),
-        format!("[[dta]]\n# east\n{comment}"),
-        format!("[[dta]]\nname = '''\n[[dta]]\n{comment}'''"),
-        format!("[[dta]]\n{}/nowhere.pem", super::LOCAL_CA_COMMENT),
+        "# CA: x\n[[dta]]\n",
+        "[[dta]]\n# east\n# CA: x\n",
+        "[[dta]]\nname = '''\n[[dta]]\n# CA: x\n'''",
     ] {
-        assert_eq!(files(west.clone()), [None, None], "{west}");
+        assert_eq!(has_ca(west), [false, false], "{west}");
     }
 }

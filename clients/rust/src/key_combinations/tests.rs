@@ -42,22 +42,6 @@ fn allows(together: &KeyCombinations, alpha: u32, beta: u32) -> bool {
 }
 
 #[test]
-fn without_tables_the_only_pinned_keys_or_those_of_one_version_belong_together() {
-    let one_each = [
-        dta("alpha", &[(2, Suite::Ro)]),
-        dta("beta", &[(1, Suite::Ro)]),
-    ];
-    assert!(allows(&together("", &one_each).unwrap(), 2, 1));
-    let two = [
-        dta("alpha", &[(1, Suite::Ro), (2, Suite::Ro)]),
-        dta("beta", &[(1, Suite::Ro)]),
-    ];
-    let together = together("", &two).unwrap();
-    assert!(allows(&together, 1, 1));
-    assert!(!allows(&together, 2, 1));
-}
-
-#[test]
 fn with_tables_only_what_they_name_is_combined() {
     let two = [
         dta("alpha", &[(1, Suite::Ro), (2, Suite::Ro)]),

@@ -1,6 +1,6 @@
 //! Genuine shares under a master key other than the one that the customer means.
 
-use client::{Client, ClientError, DtaError, DtaSelection, KeyVersion, SurveyWait};
+use client::{Client, DtaError, DtaSelection, KeyVersion, SurveyWait};
 use mpin::MasterSecret;
 use wire::sealed::RecipientKey;
 
@@ -60,13 +60,9 @@ async fn each_share_must_be_under_a_whole_pinned_key_that_was_asked_for() {
     let client = also_pinning(&customer, &[&alpha], "k2");
 
     alpha.misbehave(DtaMisbehaviour::OtherVersion);
-    client
-        .client_share(&ALICE, None, DtaSelection::All)
-        .await
-        .unwrap();
-    refuses_each_share(&client, Some(KeyVersion::FIRST), "k2 is not pinned").await;
-    let without_k2 = also_pinning(&customer, &[&alpha], "k3");
-    refuses_each_share(&without_k2, None, "k2 is not pinned").await;
+    for key in [None, Some(KeyVersion::FIRST)] {
+        refuses_each_share(&client, key, "k2 is not pinned").await;
+    }
 
     alpha.misbehave(DtaMisbehaviour::OtherCommitment);
     refuses_each_share(&client, None, "not the pinned one").await;
@@ -86,19 +82,14 @@ async fn each_share_must_be_under_a_whole_pinned_key_that_was_asked_for() {
 }
 
 #[tokio::test]
-async fn pinned_keys_of_different_versions_are_not_combined() {
+async fn pinning_a_new_key_changes_nothing() {
     let customer = CustomerFixture::new();
     let alpha = customer.dta(TestDtaSetup::named("alpha")).await;
-    let beta = customer.dta(TestDtaSetup::named("beta")).await;
-    let client = also_pinning(&customer, &[&alpha, &beta], "k2");
-    client.server_share(None, DtaSelection::All).await.unwrap();
+    let client = also_pinning(&customer, &[&alpha], "k2");
 
-    alpha.misbehave(DtaMisbehaviour::OtherVersion);
-    let error = client
-        .server_share(None, DtaSelection::All)
-        .await
-        .unwrap_err();
-    assert!(matches!(error, ClientError::NotTogether { .. }), "{error}");
+    client.server_share(None, DtaSelection::All).await.unwrap();
+    let device = RecipientKey::derive(&[1; 32]).public();
+    client.sealed_client_shares(&ALICE, device).await.unwrap();
 }
 
 #[tokio::test]
@@ -117,8 +108,8 @@ async fn permits_keep_their_key_within_a_reply_and_after_a_cut() {
         chunks.next().await.map(drop)
     };
 
-    let error = dta_error(second_chunk(DtaMisbehaviour::LaterVersion).await);
-    assert!(matches!(error, DtaError::NotPinned(_)), "{error}");
-    let error = second_chunk(DtaMisbehaviour::CutOnce).await.unwrap_err();
-    assert!(matches!(error, ClientError::Permits), "{error}");
+    for misbehaviour in [DtaMisbehaviour::LaterVersion, DtaMisbehaviour::CutOnce] {
+        let error = dta_error(second_chunk(misbehaviour).await);
+        assert!(matches!(error, DtaError::NotPinned(_)), "{error}");
+    }
 }

@@ -136,7 +136,7 @@ impl ChangeScenario {
             ScenarioEvent::Suspend => format!("dta customer suspend {name}"),
             ScenarioEvent::SetPolicy => format!("echo 'max_batch = 7' >policy; dta customer policy set {name} --file policy"),
             ScenarioEvent::RotateKey => format!("dta customer rotate {name}"),
-            ScenarioEvent::RetireKey => format!("dta customer retire {name} k1 --yes k1"),
+            ScenarioEvent::RetireKey => format!("dta customer retire {name} k1 --yes k1 --even-if-in-use"),
             ScenarioEvent::AddSigningKey => format!(
                 "cd ../{name}; dta request new-key --out next.key; dta request sign-key --key next.pub --role permit
                  dta customer key add {name} --signed-by *.key-order"

@@ -71,7 +71,7 @@ assert.equal((await database.query('SELECT FROM sessions')).rowCount, 1);
 
 // During a rotation both keys work. A worker that lacks a device's key refuses the device, and that costs no try.
 const older = await TestDevice.enrol(PIN, first);
-sh(`dta customer rotate acme | sed -n '/^.dta.keys.k2/,/^suite/p' >>"$DTA_CUSTOMER_CONFIG"`);
+sh(`dta customer rotate acme >>"$DTA_CUSTOMER_CONFIG"`);
 const rotating = await startSite('k2 k1');
 const newer = await TestDevice.enrol(PIN, rotating);
 
