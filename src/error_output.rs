@@ -8,17 +8,17 @@ use cli_support::{output, terminal_io};
 
 use crate::json_errors;
 
-/// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
+/// Prints [`Error::lines`] to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {
-    let lines = error.lines();
-    print_error(&lines[0].1);
-    for (label, text) in &lines[1..] {
-        terminal_io::print_diagnostic(label, text);
+    for (label, text) in &error.lines() {
+        match *label {
+            "error: " => print_error(label, text),
+            _ => terminal_io::print_diagnostic(label, text),
+        }
     }
 }
 
-fn print_error(text: &str) {
-    let label = "error: ";
+fn print_error(label: &str, text: &str) {
     if !std::io::stderr().is_terminal() || !is_coloured() {
         return terminal_io::print_diagnostic(label, text);
     }

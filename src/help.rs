@@ -47,7 +47,7 @@ pub(crate) const COMMAND_GROUPS: &[(&str, &[(&str, &str)])] = &[
                 "Accept, list and suspend customers, and change their keys",
             ),
             ("lock", "Seal a D-TA immediately (alias: seal)"),
-            ("session", "Let remote holders unlock (unseal) a D-TA"),
+            ("session", "Run `dta unlock --remote-holders` step by step"),
             (
                 "reshare",
                 "Replace holders, or renew their shares (alias: rekey)",

@@ -146,7 +146,7 @@ enum TopLevelCommand {
     Unlock(ceremony::unlock::UnlockArgs),
     Answer(ceremony::command::AnswerArgs),
     Reshare(Box<ceremony::change::reshare::GuidedReshareArgs>),
-    /// Open and close unlock sessions, and relay them to remote holders.
+    /// Take the steps of `dta unlock --remote-holders` one by one.
     #[command(
         subcommand,
         after_help = "Run `open`, and send each holder the output of `request`. The holder runs `dta answer`, and you pass the \

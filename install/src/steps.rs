@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use base::error::{conflict, failed, refused};
+use base::error::{conflict, failed, refused, waiting};
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::entries;
 use cli_support::output::{self, AwaitedParty, is_json, print_json};
@@ -76,17 +76,24 @@ impl DtaSubprocess {
     /// Like [`Self::run`], for a command that may wait for people. With `--json`, its report of whom it waits for is
     /// the result of this command too.
     pub(crate) fn run_or_wait(self) -> Result {
-        if !is_json() {
-            return self.run();
-        }
+        let outcome = if is_json() {
+            let ran = self.arg("--json").spawn_and_wait()?;
+            if let Ok(report) = serde_json::from_slice::<serde_json::Value>(&ran.stdout)
+                && report.get("waiting_for").is_some()
+            {
+                print_json(&report)?;
+            }
+            stdout_if_succeeded(ran).map(drop)
+        } else {
+            self.run()
+        };
 
-        let ran = self.arg("--json").spawn_and_wait()?;
-        if let Ok(report) = serde_json::from_slice::<serde_json::Value>(&ran.stdout)
-            && report.get("waiting_for").is_some()
-        {
-            print_json(&report)?;
-        }
-        stdout_if_succeeded(ran).map(drop)
+        // The step has said itself whether anything is wrong.
+        outcome.map_err(|error| match error.exit() {
+            ExitKind::Conflict => waiting("this step is not finished")
+                .remedy_is("do what the lines above say, and run the same command again"),
+            _ => error,
+        })
     }
 
     /// Reports the command line as a step, runs it, and returns its standard output.

@@ -53,7 +53,7 @@ pub(crate) struct GuidedUnlock<'a> {
 impl GuidedUnlock<'_> {
     /// Calls one holder after another, until there are enough.
     pub(crate) fn run(&self) -> Result {
-        let request = PathBuf::from(format!("{}-unlock-request.txt", self.instance.name));
+        let request = by_email::request_file(&self.instance.name);
         loop {
             let status = self.socket.status()?;
             if status.state == AuthorityState::Unlocked {
@@ -72,20 +72,17 @@ impl GuidedUnlock<'_> {
             let with_share =
                 |one: &ScriptedHolderKey| Some((one.clone(), self.awaited_share(&status, &one.0)?));
             let is_temporary = status.set.holders == [temporary_holder::NAME];
-            let unlock = match self.keys.iter().find_map(with_share) {
+            let scripted = self.keys.iter().find_map(with_share);
+            if scripted.is_none() {
+                by_email::ensure_real_holders(&status, &self.instance.name)?;
+            }
+            let unlock = match scripted {
                 Some(((key, passphrase), share)) => {
                     self.forget_log(&key)?;
                     unlock
                         .with("--holder-key", [key])
                         .with("--passphrase-file", [passphrase])
                         .with("--share", [share])
-                }
-                None if is_temporary => {
-                    return Err(by_email::waiting_error(&status, serde_json::json!({})).remedy_is(format!(
-                        "finish its first ceremony with `dta init {}`, in the directory where that began. Then run the \
-                         same command again",
-                        self.instance.name
-                    )));
                 }
                 // The operator need not repeat the flag while the request is out.
                 None if self.is_remote || request.exists() => {

@@ -16,7 +16,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The authority is sealed."
-          remedy: "Ask the holders to run dta unlock."
+          remedy: "Run dta unlock --remote-holders, and send its request to the holders. Put their answers beside it, and run it again. Holders at the machine run dta unlock."
 
       - alert: DtaAuthorityUnreachable
         expr: dta_not_issuing{reason="authority-unavailable"}

@@ -33,7 +33,7 @@ const fn explanation(kind: ProblemType) -> ProblemExplanation {
             &[
                 "Wait, then retry with a new signature.",
                 "If the problem persists, contact the D-TA's operators. For them, `dta status` reports `sealed`, \
-                 and the share holders unlock the authority with `dta unlock`.",
+                 and `dta unlock --remote-holders` asks the holders to unlock it.",
             ],
             &[RETRY_AFTER],
         ),

@@ -302,7 +302,8 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
             ExitKind::Sealed,
             "the authority has enough shares, but its last unlock has failed",
             &format!(
-                "fix the cause, which the authority's log has, and have any holder repeat `dta unlock{instance}`"
+                "fix the cause, which the authority's log has, and repeat `dta unlock{instance}` with any holder, or \
+                 `dta unlock{instance} --remote-holders`"
             ),
         ),
         AuthorityState::Sealed | AuthorityState::Unlocking => {
@@ -311,7 +312,8 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
                 ExitKind::Sealed,
                 "the authority is sealed",
                 &format!(
-                    "have {missing} more of the {} run `dta unlock{instance}`{}",
+                    "have {missing} more of the {} run `dta unlock{instance}` here, or ask them with \
+                     `dta unlock{instance} --remote-holders`{}",
                     pluralise(report.set.n, "holder"),
                     report.practice_restore_caveat()
                 ),

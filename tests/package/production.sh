@@ -146,9 +146,13 @@ await on east mountpoint /mnt/backups
 # Prometheus evaluates its rules once a minute.
 { await firing DtaSealed || await firing DtaSealed; } >"$work/prometheus.log"
 visit kim https://login.example/
-exits $WAITING operate "${drills[5]}"
+# At night the operator has only the alert's text. The page must agree with it.
+remedy=$(on monitor "curl -sS localhost:9090/api/v1/alerts" | jq -r '.data.alerts[] | select(.labels.alertname == "DtaSealed").annotations.remedy')
+unlock="east# $(grep -m 1 -oP '^Run \Kdta [^,]*' <<<"$remedy")"
+[ "$unlock $unlock" = "${drills[*]:5}" ]
+exits $WAITING operate "$unlock"
 for person in ann ben; do answer $person east "Unlock the D-TA" east-unlock-request.txt; done
-operate "${drills[6]}"
+operate "$unlock"
 on east dta backup east >"$work/backup.log"
 is_copied east
 ok "the drills have passed, a reboot raises the alert and keeps the mount, and two holders unlock the D-TA: $count commands so far"

@@ -52,7 +52,7 @@ impl AuthorityPhase {
             Self::Sealed(sealed) => return Ok(sealed),
             Self::Unlocking(_) => (
                 "an unlock session is already open",
-                "join it with `dta unlock`, see who has answered with `dta session show`, or end it with `dta session close`",
+                "join it with `dta unlock` or `dta unlock --remote-holders`, or end it with `dta session close`",
             ),
             Self::Unlocked(_) => (
                 "the authority is already unlocked",
@@ -75,7 +75,7 @@ impl AuthorityPhase {
             Self::Sealed(_) | Self::Unlocked(_) | Self::Stopping => {
                 let problem = Problem::new(ProblemType::NotFound, "no unlock session is open");
                 let remedy = "`dta status` shows whether the authority is sealed; open a session with `dta unlock` \
-                 or `dta session open`";
+                 or `dta unlock --remote-holders`";
                 Err(with_remedy(problem, Some(remedy)))
             }
         }

@@ -1,17 +1,50 @@
-//! An unlock by remote holders, in as many runs of a guided command as they need. It takes the steps of `dta session`.
+//! An unlock by remote holders, in as many runs of `dta unlock`, `dta init` or `dta restore` as they need.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base::{Error, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{self, AwaitedParty};
 use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
 use operator_protocol::session::{SessionRequest, ShareEnvelope};
+use operator_protocol::temporary_holder;
 use serde_json::json;
 
 use super::answer_exchange::{self, AWAIT_ANSWERS, AnswerOutcome};
 use super::fetch_request;
 use crate::change::driver::MAX_OPEN_MINUTES;
+
+/// `dta unlock --remote-holders`. It succeeds on an unlocked D-TA, because holders at the machine may have finished.
+pub(super) fn run(socket: &OperatorSocketArgs) -> Result {
+    let instance = socket.instance()?;
+    let name = instance.as_ref().map_or("dta", |instance| &instance.name);
+    let request_file = request_file(name);
+
+    let status = socket.status()?;
+    if status.state != AuthorityState::Unlocked {
+        ensure_real_holders(&status, name)?;
+        unlock(socket, &request_file)?;
+    }
+    answer_exchange::remove_request(&request_file)?;
+    output::print(&socket.status()?, |_| println!("unlocked"))
+}
+
+/// Where the request of the instance with this name is kept.
+#[must_use]
+pub fn request_file(instance: &str) -> PathBuf {
+    format!("{instance}-unlock-request.txt").into()
+}
+
+/// Refuses to ask people for the share of the temporary holder, which only `dta init` has.
+pub fn ensure_real_holders(status: &StatusReport, instance: &str) -> Result {
+    if status.set.holders != [temporary_holder::NAME] {
+        return Ok(());
+    }
+    Err(waiting_error(status, json!({})).remedy_is(format!(
+        "finish its first ceremony with `dta init {instance}`, in the directory where that began. Then run the same \
+         command again"
+    )))
+}
 
 /// Opens a session unless one is open, keeps its request in `request_file`, and submits the answers in the current
 /// directory. Succeeds once the D-TA is unlocked.
@@ -52,7 +85,7 @@ pub fn waiting_error(status: &StatusReport, details: serde_json::Value) -> Error
     missing.retain(|holder| !has_answered(status, holder));
 
     let message = format!(
-        "the D-TA is sealed: it has {} of {} shares, and is waiting for {}",
+        "the D-TA is sealed: it has {} of {} shares, and none from {}",
         status.accepted.len(),
         status.set.m,
         missing.join(", ")

@@ -19,28 +19,34 @@ use wire::Problem;
 
 use super::holder_answer::{AnswerOutput, HolderWithShare};
 use super::watch::{self, UnlockWaitArgs};
-use super::{HolderCheckpointStore, fetch_request, restore_warning};
+use super::{HolderCheckpointStore, by_email, fetch_request, restore_warning};
 use crate::cli::share_args::HolderShareArgs;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{DecryptedShare, ShareFileError, ShareFileName};
 use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, screens};
 
-/// Give one holder's share to a sealed authority.
+/// Unlock a sealed D-TA with its holders' shares.
 ///
-/// Without flags it shows which D-TA is asking, prompts for the key file and its passphrase, and finds the share.
+/// At the machine, each holder runs it once. It shows which D-TA is asking, prompts for the key file and its passphrase, and finds the share.
 ///
 /// The tool decrypts the share locally, checks it against the authority, and encrypts it to the session. The share
-/// never leaves this machine in the clear. Remote holders use `dta answer`. Exits with 0 if the share was accepted and
-/// with 4 if it was refused.
+/// never leaves this machine in the clear. Exits with 0 if the share was accepted and with 4 if it was refused.
+///
+/// If the holders are elsewhere, the operator repeats it with --remote-holders until it no longer waits for them (exit
+/// code 6).
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
+    after_help = "Examples:\n  dta unlock east\n  dta unlock east --remote-holders\n  \
+        dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
     arg = cli_support::name_argument(cli_support::DTA_NAME_HELP),
     mut_arg("share", |share| share.required_unless_present(Resettable::Reset)),
     group = clap::ArgGroup::new("named_share").args(["share", "paper"]),
     mut_arg("pin_file", |flag| flag.requires("named_share"))
 )]
 pub struct UnlockArgs {
+    /// Write a request for holders who are elsewhere, and submit their answer files from the current directory.
+    #[arg(long, conflicts_with_all = ["named_share", "pin_file", "holder_key", "passphrase_file", "seen", "UnlockWaitArgs"])]
+    remote_holders: bool,
     #[command(flatten)]
     pub(crate) source: HolderShareArgs,
     /// The holder's key file.
@@ -82,6 +88,11 @@ pub(crate) enum SessionRequestSource<'a> {
 }
 
 pub fn run_unlock(args: UnlockArgs) -> Result {
+    if args.remote_holders {
+        args.check_restore(&args.socket.status()?)?;
+        return by_email::run(&args.socket);
+    }
+
     // Mistakes in the holder's files come before an authority that does not answer. `submit_share` then tries again.
     let mut is_checked = false;
     if let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {}) {

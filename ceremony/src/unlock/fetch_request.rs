@@ -49,7 +49,7 @@ pub(crate) fn join(socket: &OperatorSocketArgs) -> Result<SessionRequest> {
         let absent = problem.kind() == ProblemType::NotFound;
         let error = problem_error(problem);
         if absent {
-            error.remedy_is("open one with `dta session open`")
+            error.remedy_is("open one with `dta unlock --remote-holders`")
         } else {
             error
         }

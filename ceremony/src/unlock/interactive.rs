@@ -16,7 +16,8 @@ use crate::terminal::{PrompterError, ShareCheckOutcome, SuppliedShare, prompts, 
 
 const FILES: RequiredInput = RequiredInput {
     what: "a holder's key and share",
-    remedy: "pass --holder-key, and --share or --paper; or run it on a terminal",
+    remedy: "pass --holder-key, and --share or --paper; or run it on a terminal. If the holders are elsewhere, pass \
+             --remote-holders",
 };
 
 /// The most choices that are offered, which keeps the list to one screen.

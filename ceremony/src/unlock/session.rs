@@ -38,8 +38,8 @@ pub enum SessionCommand {
 
 /// Open a session that collects the holders' shares.
 ///
-/// You do not need this if a holder is at the machine: the first `dta unlock` opens a session. Only one session can be
-/// open, and nobody can replace it; `dta session close` ends it.
+/// `dta unlock` opens a session by itself, also with --remote-holders. Only one session can be open, and nobody can
+/// replace it; `dta session close` ends it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session open --minutes 120")]
 pub struct SessionOpenArgs {
@@ -142,7 +142,7 @@ fn open(args: &SessionOpenArgs) -> Result {
         return print_json(&request.session);
     }
     print_session(&request);
-    println!("Holders here: `dta unlock`. Remote holders: `dta session request`.");
+    println!("Holders here: `dta unlock`. Holders elsewhere: `dta unlock --remote-holders`.");
     Ok(())
 }
 
@@ -169,8 +169,7 @@ fn late_answer_error(socket: &OperatorSocketArgs, holder: &Name) -> Option<Error
         AuthorityState::Unlocked => ("the authority is already unlocked", "nothing is left to do"),
         AuthorityState::Sealed => (
             "the unlock session is no longer open",
-            "run `dta session open --minutes 120`, then send the output of `dta session request` to the holders, \
-             who must all answer again. Next time, use `dta session extend` before the session ends",
+            "run `dta unlock --remote-holders`, and send its new request to the holders, who must all answer again",
         ),
     };
 

@@ -42,6 +42,8 @@ type BoxedError = Box<dyn StdError + Send + Sync>;
 #[derive(Debug)]
 pub struct Error {
     exit: ExitKind,
+    /// Whether nothing is wrong, and the command only waits for people.
+    is_waiting: bool,
     inner: BoxedError,
     /// If this is `None`, the causes are those of `inner`.
     cause: Option<BoxedError>,
@@ -53,6 +55,7 @@ impl Error {
     pub fn new(exit: ExitKind, error: impl Into<BoxedError>) -> Self {
         Self {
             exit,
+            is_waiting: false,
             inner: error.into(),
             cause: None,
             remedy: None,
@@ -72,6 +75,18 @@ impl Error {
         Self::new(self.exit, message)
             .with_remedy(self.remedy.take())
             .because(self)
+    }
+
+    /// Puts this error into one of another type. Exit code, label and remedy stay.
+    #[must_use]
+    pub fn wrap<E: Into<BoxedError>>(self, wrapper: impl FnOnce(Self) -> E) -> Self {
+        Self {
+            exit: self.exit,
+            is_waiting: self.is_waiting,
+            remedy: self.remedy.clone(),
+            cause: None,
+            inner: wrapper(self).into(),
+        }
     }
 
     #[must_use]
@@ -100,10 +115,16 @@ impl Error {
         self.remedy.as_deref()
     }
 
-    /// What people are shown: a line `error: `, a line `caused by: ` for each cause, and a line `try: ` for the remedy.
+    /// What people are shown: a line `error: ` or `waiting: `, a line `caused by: ` for each cause, and a line `try: ` for
+    /// the remedy.
     pub fn lines(&self) -> Vec<(&'static str, String)> {
         let causes = std::iter::successors(self.source(), |&cause| cause.source());
-        let mut lines = vec![("error: ", self.to_string())];
+        let label = if self.is_waiting {
+            "waiting: "
+        } else {
+            "error: "
+        };
+        let mut lines = vec![(label, self.to_string())];
         lines.extend(causes.map(|cause| ("caused by: ", cause.to_string())));
         // A transparent wrapper repeats its source.
         lines.dedup_by(|(_, next), (_, last)| next == last);
@@ -150,6 +171,14 @@ pub fn refused(error: impl Into<BoxedError>) -> Error {
 /// An error with exit code 6.
 pub fn conflict(error: impl Into<BoxedError>) -> Error {
     Error::new(ExitKind::Conflict, error)
+}
+
+/// The planned end, with exit code 6, of a command that cannot go on until people have acted.
+pub fn waiting(message: impl Into<BoxedError>) -> Error {
+    Error {
+        is_waiting: true,
+        ..conflict(message)
+    }
 }
 
 /// [`Error::context`] and [`Error::with_exit`] for a result.

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use base::error::{conflict, failed};
+use base::error::failed;
 use base::{Error, Result};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -106,7 +106,7 @@ pub fn waiting(
             return error;
         }
     }
-    conflict(message.into())
+    base::error::waiting(message.into())
 }
 
 /// Prints a command's result as JSON, or has `for_people` print it as text.

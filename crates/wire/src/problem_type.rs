@@ -144,7 +144,7 @@ impl ProblemType {
                 "sealed",
                 503,
                 "the authority is sealed",
-                "ask the operators to unlock it: they run `dta status`, then each holder runs `dta unlock`",
+                "ask the operators to unlock it: they run `dta unlock --remote-holders`, or each holder runs `dta unlock`",
             ),
             Self::HsmUnavailable => (
                 "hsm-unavailable",

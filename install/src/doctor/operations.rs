@@ -10,6 +10,7 @@ use audit::VerifierKey;
 use base::error::error_chain;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 use operator_protocol::log_names::verifier_for_all_nodes;
+use operator_protocol::operator::NotIssuingReason;
 use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
 use server_support::monitoring::{AUTHORITY_METRICS_PATH, LAST_SCRAPE_HEADER};
@@ -267,7 +268,7 @@ impl BackupFolderStatus {
             ),
             Some((_, BackupFreshness::Outdated)) => {
                 if self.live.is_sealed {
-                    remedy = format!("dta unlock {}{}", instance.name, instance.root_flag());
+                    remedy = NotIssuingReason::Sealed.remedy().to_owned();
                 }
                 (
                     FindingLevel::Fail,

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::error::{conflict, failed, usage};
+use base::error::{conflict, failed, usage, waiting};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -393,7 +393,7 @@ impl<'a> MembershipChange<'a> {
     /// Refuses to go on while another verifier pins the old keys, which the finish wipes.
     fn ensure_machines_agree(&self, cluster: Option<&LoginClusterStatus>) -> Result {
         if cluster.is_some_and(|cluster| !cluster.agrees()) {
-            return Err(conflict("other machines of this login service still have the old configuration").remedy_is(format!(
+            return Err(waiting("other machines of this login service still have the old configuration").remedy_is(format!(
                 "copy {} and the ca-*.pem files in the same directory to each machine, reload their verifiers, and \
                  run the same command again",
                 self.config.customer.display()

@@ -136,16 +136,10 @@ impl FailureDetails {
 
     /// Attaches the details to an error. People see no difference.
     fn attach(self, shown: Error) -> Error {
-        let exit = shown.exit();
-        let remedy = shown.remedy().map(str::to_owned);
-        Error::new(
-            exit,
-            ErrorWithDetails {
-                details: self,
-                shown,
-            },
-        )
-        .with_remedy(remedy)
+        shown.wrap(|shown| ErrorWithDetails {
+            details: self,
+            shown,
+        })
     }
 }
 

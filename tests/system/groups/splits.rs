@@ -318,7 +318,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         .ok();
     assert_contains(
         flat(customer.try_split("--finish").failed(6)),
-        "the split is waiting for east, north, west",
+        "waiting: the split needs east, north, west",
     );
     customer.finish_split(&all);
     assert_contains(

@@ -22,11 +22,11 @@ follow 'reference/by-hand/dta.md#Start' 1
 unlock ceremony
 
 dta lock
-follow 'guide/ceremonies/unlocking.md#With holders elsewhere' 1
+follow 'guide/ceremonies/unlocking.md#With holders elsewhere' 1 || [ $? = 6 ]
+cp east-unlock-request.txt request.txt
 follow 'reference/ceremonies/holders.md#Answer from elsewhere' 1
-follow 'guide/ceremonies/unlocking.md#With holders elsewhere' 2
 dta answer request.txt --purpose unlock "${carol[@]}" --out carol.txt
-dta session submit carol.txt
+follow 'guide/ceremonies/unlocking.md#With holders elsewhere' 1
 follow 'reference/operations/troubleshooting.md#First steps' 1
 follow 'reference/ceremonies/holders.md#Keep your share' 1
 

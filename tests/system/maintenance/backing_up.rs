@@ -54,7 +54,10 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
         east.sh("dta doctor --root .").stdout,
         "does not include the latest change",
     );
-    assert_output_contains(east.findings("backup"), "holders; dta unlock east");
+    assert_output_contains(
+        east.findings("backup"),
+        "holders; have the holders run `dta unlock east",
+    );
 
     east.sh(&format!(
         "dta unlock --share ../east-shares/*.share {}",

@@ -19,6 +19,7 @@ use crate::reshares::reshare_two_hsms::filtering_socket;
 const PLAN: &str = "east-reshare-2.toml";
 const REQUEST: &str = "east-reshare-2-request.txt";
 const INIT: &str = "dta init east --root . --yes";
+const UNLOCK: &str = "dta unlock --remote-holders";
 const TWO_HOLDERS: &str =
     "--m 2 --holder-pub ../home/ann.holder.pub --holder-pub ../home/ben.holder.pub";
 const ADD_CUSTOMER: &str = "dta customer add acme --key ../home/acme.pub";
@@ -49,6 +50,8 @@ fn begin(world: &TestDeployment, people: &str) -> (DeployedMachine, String) {
 fn awaited(machine: &DeployedMachine, command: &str) -> String {
     let output = machine.sh(&format!("{command} --json"));
     assert_eq!(output.code, WAITING, "{output:?}");
+    assert_output_contains(&output.stderr, "waiting: ");
+    assert!(!output.stderr.contains("error: "), "{output:?}");
     let report: Value = serde_json::from_str(&output.stdout).unwrap();
     format!("{} {}", report["waiting_for"], report["names"]).replace('"', "")
 }
@@ -211,7 +214,11 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         shown
     };
     east.sh("dta lock; dta session open --minutes 10").ok();
-    assert_eq!(awaited(&east, &init), "holders [ann,ben]");
+    for command in ["dta status", "dta doctor --root ."] {
+        let told = east.sh(command);
+        assert_output_contains(told.stdout + &told.stderr, " --remote-holders`");
+    }
+    assert_eq!(awaited(&east, UNLOCK), "holders [ann,ben]");
 
     // The holders get a day, although somebody has opened a shorter session.
     let request = fs::read(east.root.join("east-unlock-request.txt")).unwrap();
@@ -222,7 +229,11 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         24 * 60 * 60
     );
     assert!(!unlock(&east, "ann", &shares[0]).contains("RESTORED"));
+    // `dta init` goes on with the same request.
+    assert_eq!(awaited(&east, &init), "holders [ben]");
     unlock(&east, "ben", &shares[1]);
+    let twice = format!("{UNLOCK}; test ! -e east-unlock-request.txt; {UNLOCK}");
+    assert_eq!(east.sh(&twice).ok(), "unlocked\nunlocked\n");
     let unlocked = east.sh(&format!("{INIT}; dta backup --root .")).ok();
     assert_output_contains(&unlocked, "east is unlocked");
     assert!(!unlocked.contains("dta customer accept"), "{unlocked}");

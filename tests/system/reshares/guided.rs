@@ -152,7 +152,10 @@ fn three_runs_replace_a_holder_among_people_who_have_only_the_page() {
         WAITING,
     );
     assert_contains(&next, "3 of 3 instead of 2 of 3; joining: nobody");
-    assert_contains(&next, "waiting for 2 approvals, from xena, yves");
+    assert_contains(
+        &next,
+        "waiting: the plan needs 2 approvals, from xena, yves",
+    );
     assert!(!next.contains("not counted"), "{next}");
 }
 
@@ -259,7 +262,10 @@ fn a_plan_that_is_swapped_after_its_approval_or_its_request_gets_nowhere() {
     let strike = format!(
         "{restore}; sed -i '/^.approval.$/,/^.hsm.$/{{/^.hsm.$/!d}}' desk/east-reshare-2.toml; reshare"
     );
-    assert_contains(said(&dta, &strike, WAITING), "waiting for holders' answers");
+    assert_contains(
+        said(&dta, &strike, WAITING),
+        "waiting: not enough holders have answered",
+    );
     assert_contains(
         said(&dta, "answer one --share $SHARE1 $KEY1", 4),
         "the authority has a different plan",
@@ -296,7 +302,7 @@ fn damaged_repeated_and_foreign_files_do_not_count_and_hold_nothing_up() {
     );
     assert_contains(&waiting, "not counted: junk.approval: not an approval file");
     assert_contains(&waiting, "each approver counts only once");
-    assert_contains(&waiting, "waiting for 1 approval, from yves");
+    assert_contains(&waiting, "needs 1 approval, from yves");
 
     said(&dta, "approve yves; reshare", WAITING);
     let waiting = said(

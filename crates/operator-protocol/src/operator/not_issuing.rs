@@ -94,7 +94,9 @@ impl NotIssuingReason {
                  check the HSM if `dta status` shows it as unavailable. The authority's log shows the cause, and \
                  what to do if checkpoints do not resume automatically"
             }
-            Self::Sealed => "have the holders run `dta unlock`",
+            Self::Sealed => {
+                "have the holders run `dta unlock` here, or ask them with `dta unlock --remote-holders`"
+            }
         }
     }
 }

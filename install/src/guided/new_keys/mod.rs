@@ -10,7 +10,7 @@ mod key_set_builder;
 mod other_machine;
 mod screens;
 
-use base::error::{conflict, failed};
+use base::error::{conflict, failed, waiting};
 use base::files::{self, FileVisibility, low_level};
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
@@ -364,7 +364,7 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let keeps_out = status.not_serving_reason() == Some(NotServingReason::SigningKey);
     if keeps_out && status.cluster.is_some_and(|cluster| !cluster.agrees()) {
-        return Err(conflict("the login service's other machines still have the old keys, and only those machines serve requests").remedy_is(format!(
+        return Err(waiting("the login service's other machines still have the old keys, and only those machines serve requests").remedy_is(format!(
             "copy {} to each machine, and run `dta login change --from COPY` there. Then run the same command here again",
             instance.config_dir().display()
         )));

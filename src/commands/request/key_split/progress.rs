@@ -72,7 +72,7 @@ impl SplitProgress<'_> {
             AwaitedParty::Operators,
             &names,
             json!({ "split": self.hash, "words": words, "state": "waiting", "waiting": reasons }),
-            format!("the split is waiting for {}", names.join(", ")),
+            format!("the split needs {}", names.join(", ")),
         );
         Err(failure::mark_retryable(
             error.remedy_is("run the same command again later"),

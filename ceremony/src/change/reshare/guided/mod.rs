@@ -232,7 +232,8 @@ impl GuidedReshare {
     fn find_open(&self) -> Result<Option<OpenReshare>> {
         driver::find_open::<ReshareArgs>(&self.steps.socket).map_err(|error| match error.exit() {
             ExitKind::Sealed => error.remedy_is(
-                "have the current holders unlock it with `dta unlock` and their old shares, and run this command again",
+                "have the current holders unlock it with `dta unlock` and their old shares, or ask them with \
+                 `dta unlock --remote-holders`. Then run this command again",
             ),
             _ => error,
         })

@@ -105,7 +105,7 @@ pub(super) fn wait_for_approvers(
         &waiting,
         json!({ "plan": files.plan }),
         format!(
-            "the reshare is waiting for {}, from {}",
+            "the plan needs {}, from {}",
             pluralise(needed, "approval"),
             waiting.join(", ")
         ),
@@ -242,7 +242,7 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
         "request_file": files.request,
         "progress": open.progress,
     });
-    let message = "the reshare is waiting for holders' answers";
+    let message = "not enough holders have answered";
     output::waiting(AwaitedParty::Holders, &missing.names(), report, message).remedy_is(format!(
         "put their answer files into this directory, and run `{command}` again"
     ))
