@@ -94,7 +94,24 @@ fn back_up(socket: &OperatorSocketArgs, out: &Path) -> Result {
 }
 
 fn inspect(file: &Path) -> Result {
-    print_backup(&read_backup(file)?, file)
+    let backup = read_backup(file)?;
+    print_backup(&backup, file)?;
+    if is_json() {
+        return Ok(());
+    }
+
+    let registry = backup
+        .registry()
+        .map_err(|error| unusable_backup(file, error))?;
+    for customer in registry.customers() {
+        let served = registry
+            .master_keys_of(&customer.id)
+            .filter(|key| key.is_served());
+        let keys = Vec::from_iter(served.map(|key| key.version.to_string())).join(" ");
+        let line = format!("{} ({}) {keys}", customer.id, customer.status);
+        print_wrapped("customer     ", line.trim_end());
+    }
+    Ok(())
 }
 
 fn print_backup(backup: &StateBackup, path: &Path) -> Result {

@@ -88,12 +88,12 @@ for at in 0 2; do
     "recovery holder 1*" dee.holder.pub "recovery holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
   [ "$(on "$name" "systemctl show --value -p SupplementaryGroups dta-hsm@$name")" = softhsm ]
   on "$name" "systemctl show --value -p ReadWritePaths dta-hsm@$name" | grep -q -- '-/srv/hsm$'
-  for person in xena yves; do approve $person "$name" "$name-reshare-2.toml"; done
+  for person in xena yves; do approve $person "$name" "$name-handover.toml"; done
 done
 for line in "${init[@]:4:2}"; do
   exits $WAITING operate "$line"
   for person in ann ben cy dee don; do
-    answer $person "$name" "Take part in a reshare, which creates new shares" "$name"-reshare-2{-request.txt,.toml}
+    answer $person "$name" "Take part in a reshare, which creates new shares" "$name"-handover{-request.txt,.toml}
   done
 done
 for line in "${init[@]:6}"; do
@@ -202,7 +202,7 @@ state_of_north() {
 }
 [ "$(play)" = changed=1 ]
 for person in ann ben; do
-  answer $person north "Take part in a reshare, which creates new shares" north-reshare-2{-request.txt,.toml}
+  answer $person north "Take part in a reshare, which creates new shares" north-handover{-request.txt,.toml}
 done
 [ "$(play)" = changed=6 ]
 state_of_north >"$work/north.state"

@@ -119,8 +119,8 @@ fn offer_public_file(title: &str, key: &HolderSecrets) -> PageStep {
         )
         .with_text("The D-TA knows only the key whose public file the operator has. If you generated a key twice, keep \
             the key file whose public file you send, or whose fingerprints are already on your card.")
-        .with_text("Write down your signing key, and copy your fingerprints onto your holder's card. They are not secret. You \
-            will read them out, so that the others can verify your key.")
+        .with_text("Copy one fingerprint onto your card: the first if you are a holder, the second if you are an approver. It \
+            is not secret. You will read it out, so that the others can verify your key.")
         .with_lines(review_lines::fingerprints(public))
         .with_lines([ReviewLine::entry("signing key ", public.sign_key)])
         .with_download(FileDownload::message(

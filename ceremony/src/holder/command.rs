@@ -116,7 +116,7 @@ pub(crate) fn run_new(args: HolderNewArgs) -> Result {
     step_log::print_step_line(&format!("signing key {}", facts.sign_key));
     screens::print(&review_lines::fingerprints(facts));
     step_log::print_step_line(
-        "Write all three down. You will read them out so others can verify your key.",
+        "Write down the one for your role. You will read it out to verify your key.",
     );
     Ok(())
 }

@@ -51,7 +51,10 @@ pub(crate) fn report(instances: impl IntoIterator<Item = Vec<DoctorFinding>>) ->
     for instance_findings in instances {
         if let Some(first) = instance_findings.first().filter(|_| !is_json()) {
             println!("{}", first.dta);
-            instance_findings.iter().for_each(print_finding);
+            // What needs attention comes last, where it has not scrolled away.
+            let mut by_level = Vec::from_iter(&instance_findings);
+            by_level.sort_by_key(|finding| finding.level);
+            by_level.into_iter().for_each(print_finding);
         }
         findings.extend(instance_findings);
     }

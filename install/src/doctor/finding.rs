@@ -12,7 +12,7 @@ pub(crate) struct DoctorFinding {
     pub(crate) remedy: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FindingLevel {
     Ok,

@@ -9,7 +9,7 @@ use base::text::MAX_FILE_LEN;
 use ceremony::recover::read_pins;
 use ceremony::restore::LogRecords;
 use cli_support::instance_files::entries;
-use cli_support::terminal_io::{RequiredInput, print_wrapped};
+use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 
 use super::dta::DtaRestore;
 use crate::backup::VKEY_FILE;
@@ -193,7 +193,8 @@ impl DtaRestore<'_> {
 
     pub(super) fn print_steps_after_recovery(&self) {
         let instance = self.instance;
-        let next = |what: &str| print_wrapped("Next: ", what);
+        terminal_io::print_line("\nAfter a recovery:");
+        let next = |what: &str| print_wrapped("  - ", what);
         next(&format!(
             "each holder copies their new share from {}. Delete the original only after the holder's copy has \
              passed a drill. If the old HSM is found, destroy its keys.",

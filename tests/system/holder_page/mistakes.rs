@@ -230,7 +230,7 @@ fn a_holder_without_a_share_gets_her_public_file_and_signing_key_again() {
     ]);
     let shown = shown.unwrap();
     assert_eq!(shown.title, "No share was checked");
-    assert_contains(shown.text, "Write down your signing key");
+    assert_contains(shown.text, "Copy one fingerprint onto your card");
     let again = page.save("your public file", folder.path());
     assert_eq!(fs::read_to_string(again).unwrap(), first);
 }

@@ -50,9 +50,16 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     assert_output_contains(&rotated.stderr, "warning: the last change is not backed up");
     assert_eq!(json(rotated)["keys"][1]["key"], "k2");
     east.sh("mv hsm.toml etc/dta/east; dta lock").ok();
-    assert_output_contains(
-        east.sh("dta doctor --root .").stdout,
-        "does not include the latest change",
+    let doctor = east.sh("dta doctor --root .").stdout;
+    assert_output_contains(&doctor, "does not include the latest change");
+    let levels = doctor.lines().filter_map(|line| {
+        let labels = ["  ok ", "  next ", "  WARN ", "  FAIL "];
+        labels.iter().position(|label| line.starts_with(label))
+    });
+    let levels = Vec::from_iter(levels);
+    assert!(
+        levels.is_sorted() && levels[0] == 0 && levels.ends_with(&[3]),
+        "{doctor}"
     );
     assert_output_contains(
         east.findings("backup"),

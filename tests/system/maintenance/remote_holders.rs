@@ -16,8 +16,8 @@ use crate::common::page_driver::{AnswerTask, NativePageDriver, PageDriver, Saved
 use crate::common::pty::{Pty, PtyOptions};
 use crate::reshares::reshare_two_hsms::filtering_socket;
 
-const PLAN: &str = "east-reshare-2.toml";
-const REQUEST: &str = "east-reshare-2-request.txt";
+const PLAN: &str = "east-handover.toml";
+const REQUEST: &str = "east-handover-request.txt";
 const INIT: &str = "dta init east --root . --yes";
 const UNLOCK: &str = "dta unlock --remote-holders";
 const TWO_HOLDERS: &str =
@@ -159,7 +159,9 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         let shown = task.read(page).unwrap().text;
         assert_output_contains(&shown, "FIRST CEREMONY");
         assert_output_contains(&shown, "yours only when it has a customer");
-        assert!(!shown.contains("NOT NEW"), "{shown}");
+        for noise in ["NOT NEW", "JOINS", "LEAVES", "Write down"] {
+            assert!(!shown.contains(noise), "{noise}: {shown}");
+        }
         let saved = task.answer(page).unwrap();
         send(&saved, &east);
         shares.extend(saved.new_shares);
@@ -180,8 +182,8 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         ""
     );
     east.sh(&format!(
-        "dta ceremony verify --transcript east-reshare-2/transcript-2.json --plan {PLAN} \
-           --vkey east-ceremony/authority.vkey --manifest east-ceremony/manifest.json --manifest east-reshare-2/manifest-2.json"
+        "dta ceremony verify --transcript east-handover/transcript-2.json --plan {PLAN} \
+           --vkey east-ceremony/authority.vkey --manifest east-ceremony/manifest.json --manifest east-handover/manifest-2.json"
     ))
     .ok();
     let caveat = holders_caveat(&east);
@@ -432,10 +434,10 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
     assert_closed(&east);
     assert_output_contains(holders_caveat(&east), "NOT VOID yet");
 
-    east.sh("dta backup --root .; cp -a east-ceremony east-reshare-2.toml ..")
+    east.sh("dta backup --root .; cp -a east-ceremony east-handover.toml ..")
         .ok();
     let (east, restore) = restore(&world, east);
-    east.sh("cp -a ../east-ceremony ../east-reshare-2.toml .")
+    east.sh("cp -a ../east-ceremony ../east-handover.toml .")
         .ok();
     assert_eq!(awaited(&east, &restore), "holders [temporary-init-holder]");
     assert_output_contains(
@@ -453,7 +455,15 @@ fn the_operator_alone_gets_no_customer_through_a_kill_or_a_restore() {
     for name in ["ann", "ben"] {
         take_share(&east, name, &all_fingerprints(&east)).ok();
     }
+
+    // 0.10.0 gave the files these names, and its first ceremony goes on under them.
+    east.sh(&format!(
+        "mv {PLAN} east-reshare-2.toml; mv {REQUEST} east-reshare-2-request.txt"
+    ))
+    .ok();
     east.sh(&format!("{INIT}; {restore}; {ADD_CUSTOMER}")).ok();
+    east.sh("test -e east-reshare-2/transcript-2.json; test ! -e east-handover; test ! -e east-reshare-2-request.txt")
+        .ok();
 }
 
 #[test]
@@ -509,6 +519,10 @@ fn a_holder_is_told_if_the_operator_has_put_another_holder_first() {
         .ok();
     east.sh("dta reshare --remove east --add ../home/ann.holder.pub")
         .failed(WAITING);
+    east.sh(&format!(
+        "mv east-reshare-2.toml {PLAN}; mv east-reshare-2-request.txt {REQUEST}"
+    ))
+    .ok();
 
     let page = &mut NativePageDriver::default();
     let shown = handover_task(&world, &east, "ann").read(page).unwrap().text;

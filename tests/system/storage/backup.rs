@@ -88,6 +88,8 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     assert!(printed.contains("exists"), "{printed}");
 
     let file = dta.arg("one.backup");
+    let shown = dta.dta(&format!("backup inspect {file:?}")).ok();
+    assert!(shown.contains("acme (active) k1"), "{shown}");
     let shown = dta.dta(&format!("backup inspect {file:?} --json")).ok();
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(shown["authority_id"], dta.authority_id());

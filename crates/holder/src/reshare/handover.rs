@@ -8,10 +8,9 @@ use base::error::refused;
 use operator_protocol::temporary_holder;
 
 use super::ProposedReshare;
-use crate::ReviewLine;
 
-const NOTICE: &str = "FIRST CEREMONY: the operator has set this D-TA up alone, and now hands it over. Write down its \
-    authority id. You know that it is yours only when it has a customer, and your share has then passed a drill.";
+pub(super) const HANDOVER_NOTICE: &str = "FIRST CEREMONY: the operator has set this D-TA up alone, and now hands it over. \
+    You know that it is yours only when it has a customer, and your share has then passed a drill.";
 
 /// An operator who has put holders of their own first can name one "FIRST CEREMONY", but cannot remove this.
 pub(super) const NOT_NEW_NOTICE: &str = "This D-TA is NOT NEW: it has holders already. If you were told that it is new, \
@@ -46,13 +45,5 @@ impl ProposedReshare<'_> {
             (true, true) => "the plan gives the operator's temporary holder a new share",
         };
         Err(refused(what).remedy_is("do not answer; call the other holders"))
-    }
-
-    pub(super) fn handover_lines(self) -> [ReviewLine; 2] {
-        let authority = self.request.chain.authority_id();
-        [
-            ReviewLine::note(NOTICE),
-            ReviewLine::hash("authority", authority.as_bytes()),
-        ]
     }
 }

@@ -5,6 +5,7 @@ use operator_protocol::plan::ApprovalPlan;
 use quorum::{Holder, HolderSet, SetKind};
 
 use super::ProposedReshare;
+use super::handover::HANDOVER_NOTICE;
 use crate::{ReviewLine, review_lines};
 
 /// The notes at the top of a holder's screen. `waived` are the holders whom the reader is asked to waive.
@@ -17,14 +18,19 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
     let current = request.chain.current();
     let mut notes = Vec::new();
     if proposed.is_handover() {
-        notes.extend(proposed.handover_lines());
+        notes.push(ReviewLine::note(HANDOVER_NOTICE));
     }
 
     for (change, (kind, set)) in reviewed.changes().iter().zip(reviewed.newly_dealt_sets()) {
-        notes.extend(threshold_note(change));
         if kind == SetKind::Domain {
             notes.push(domain_note("A NEW RECOVERY QUORUM is created", set));
         }
+        // In a handover everybody joins. The rosters list them, and a note for each would bury the others.
+        if proposed.is_handover() {
+            continue;
+        }
+
+        notes.extend(threshold_note(change));
         notes.extend(roster_notes(change));
         if let Some(before) = current.set(kind) {
             notes.extend(review_lines::new_recipients(before.roster(), set.roster()));

@@ -165,11 +165,11 @@ fn write_plan(
     let mut text = String::new();
     writeln!(
         text,
-        "# The plan for a ceremony. It contains no secrets. Read it, have others read it,
-# then run
-#   dta ceremony check plan.toml
-#   dta ceremony run plan.toml ...
-# The SHA-256 of this file is recorded in the transcript.
+        "# The plan for a ceremony. It contains no secrets. Read it, and keep this file.
+# Approvers choose \"Approve a plan\" in dta-holder.html, or run
+#   dta ceremony approve FILE --holder-key KEY
+# That computes each person's six-word fingerprint from the keys below, and the
+# plan's from this whole file. Words that somebody wrote here would prove nothing.
 plan = 1
 
 # The name of this D-TA, shown on screens and in its manifest. It cannot change.

@@ -161,8 +161,6 @@ impl Handover<'_> {
             done += &format!(" Next, {DRILL_NEXT}");
         }
         cli_support::terminal_io::print_wrapped("", &done);
-        cli_support::fingerprint::print_hash("manifest  ", manifest.hash().as_bytes());
-        cli_support::fingerprint::print_hash("transcript", transcript.hash().as_bytes());
         reshare.finish(&completed.files, &transcript.transcript)
     }
 

@@ -12,6 +12,7 @@ use base::{Error, Result};
 use cli_support::instance_files::entries;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
 use crate::change::outputs::create_directory;
@@ -57,7 +58,17 @@ impl ReshareFiles {
             .authority
             .as_str()
             .replace(|letter: char| !letter.is_alphanumeric(), "-");
-        let stem = format!("{name}-reshare-{epoch}");
+        let reshare = Self::with_stem(&format!("{name}-reshare-{epoch}"));
+
+        // 0.10.0 named a handover like any other reshare. One that it has begun keeps those names.
+        let is_handover = epoch == 2 && temporary_holder::is_in(&chain.manifests()[0].manifest);
+        if is_handover && !reshare.plan.exists() && !reshare.request.exists() {
+            return Self::with_stem(&format!("{name}-handover"));
+        }
+        reshare
+    }
+
+    fn with_stem(stem: &str) -> Self {
         let stem = stem.trim_start_matches('-');
         Self {
             plan: format!("{stem}.toml").into(),
