@@ -1,5 +1,5 @@
 # The login service on Kubernetes, with its data in PostgreSQL. docs/guide/operations/containers.md has the commands, which make the
-# Secret dta-login. Podman has run the ConfigMap and the Deployment; no real cluster has been tried.
+# Secret dta-login. Podman has run the ConfigMap and the pods; no real cluster has been tried.
 #
 # Replace these with your own:
 #   login.example    the login service's host name
@@ -45,13 +45,14 @@ data:
     /var/lib/dta-login/login
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: dta-login
 spec:
   replicas: 2
-  strategy:
-    rollingUpdate: { maxUnavailable: 0 }
+  serviceName: dta-login
+  # After a crash of the database and all pods, no pod is ready until each has compared the database with its volume.
+  podManagementPolicy: Parallel
   selector:
     matchLabels: { app: dta-login }
   template:
@@ -65,6 +66,7 @@ spec:
         runAsNonRoot: true
         # The verifier's group, which reads the Secret. The portal does not mount the Secret.
         fsGroup: 10004
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: verifier
@@ -142,8 +144,13 @@ spec:
           secret: { secretName: dta-login, defaultMode: 0440 }
         - name: sockets
           emptyDir: {}
-        - name: state
-          emptyDir: {}
+  # A pod's volume shows whether the database has lost a restriction. Without it, sign-ins would wait for an operator.
+  volumeClaimTemplates:
+    - metadata: { name: state }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 5Gi }
 ---
 apiVersion: v1
 kind: Service

@@ -185,7 +185,7 @@ ok "each role stops cleanly, and new containers carry on from the volumes"
 { docker compose run --rm --entrypoint cp tools -r /var/backups/dta-login/login copy; docker compose down --volumes; } >"$log" 2>&1
 restore=(restore copy --recovery-key login.recovery-key --yes)
 says "docker compose up" dta "${restore[@]}"
-{ docker compose up --detach; dta "${restore[@]}"; } >"$log" 2>&1
+{ docker compose up --detach; dta "${restore[@]}"; dta login acknowledge --yes; } >"$log" 2>&1
 device login --device alice.device --pin-file pin >"$log" 2>&1
 ok "the login comes back from its backup folder, without its volumes"
 

@@ -41,9 +41,12 @@ secret_sha256 = "$(printf %s "$secret" | sha256sum | cut -c -64)"
 redirect = ["https://wiki.example:9443/callback"]
 TOML
 manifest() {
+  # Podman has no StatefulSet.
+  sed -e 's/^kind: StatefulSet/kind: Deployment/; /^  serviceName:/d; /^  podManagementPolicy:/d' \
+    -e '/^  volumeClaimTemplates:/,/storage:/c\        - { name: state, emptyDir: {} }' ../kubernetes.yaml |
   sed -E -e "s|secret: \{ secretName.*|hostPath: { path: $work/secret, type: Directory }|" -e 's|"10.0.0.0/24"|"10.244.0.1"|' \
     -e 's/replicas: 2/replicas: 1/; /containerPort/d' -e "s/name: (dta-login|sockets|state)\b/&-$1/" \
-    -e "/samples.portal.toml/e cat $work/wiki.toml" ../kubernetes.yaml
+    -e "/samples.portal.toml/e cat $work/wiki.toml"
 }
 address() { podman inspect --format '{{.NetworkSettings.Networks.pods.IPAddress}}' "dta-login-$1-pod-0-portal"; }
 in_pod() { podman exec "dta-login-$1-pod-0-verifier" dta "${@:2}" >"$log" 2>&1; }

@@ -161,5 +161,6 @@ rm "$work"/login/root/*.pem
 cp "$work/people/login.recovery-key" "$work/login/root"
 follow login "$(lines guide/operations/restore-login.md "Restore a login")"
 rm "$work/login/root/login.recovery-key"
+on login dta login acknowledge --yes >/dev/null
 on login systemctl is-active --quiet dta-console@login
 done_in 1 "the login is destroyed, and comes back from its folder"

@@ -1,4 +1,4 @@
-//! Backs up an instance automatically after a change of keys, customers or holders.
+//! Backs up an instance automatically after a change of keys, customers or holders, or after staff have shut a user out.
 //!
 //! A command does so for its own change. A timer does so for all others: a customer's split, a key that a login's
 //! operator has replaced by hand, and the change of a command that was killed or may not write to the folder.
@@ -9,10 +9,14 @@ use std::process::Command;
 use base::Result;
 use base::error::{error_chain, failed, refused};
 use base::paths::shell_quote;
+use base::time::unix_seconds;
 use ceremony::change::off_site_backup::OffSiteCopier;
 use cli_support::operator_client::{ModifiedInstance, OperatorSocketArgs, modified_instance};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
+use login::{EventFilter, LoginEvent};
+use login_server::verifier;
+use login_server::verifier::operator::LoginOperatorRequest;
 use operator_protocol::operator::{OperatorOp, StatusReport};
 use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
@@ -23,6 +27,9 @@ use super::{
     program_flaw,
 };
 use crate::restore::is_restore_using_folder;
+
+/// In seconds. Each backup of a login service copies its whole database, so a busy help desk must not start one a minute.
+const MIN_RESTRICTION_BACKUP_AGE: u64 = 240;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
 pub(super) fn after_command() {
@@ -171,7 +178,11 @@ pub fn catch_up(args: &InstanceArgs) -> Result {
 
     let live = LiveStateSummary::query(&instance, kind);
     let freshness = |stamp| live.freshness(stamp, &instance.backup_folder(kind));
-    let due = match (freshness(BackupStampFile::LastBackup), kind) {
+    let backup = match kind == InstanceKind::Login && lacks_restriction(&instance) {
+        true => BackupFreshness::Outdated,
+        false => freshness(BackupStampFile::LastBackup),
+    };
+    let due = match (backup, kind) {
         (BackupFreshness::Outdated, _) if live.is_sealed => None,
         (BackupFreshness::Outdated, InstanceKind::Dta) => {
             Some(format!("dta-backup@{}.service", instance.name))
@@ -190,6 +201,35 @@ pub fn catch_up(args: &InstanceArgs) -> Result {
         Some(unit) if live.awaits_copy || unit_state(&unit) != "failed" => start_unit(&unit),
         _ => Ok(()),
     }
+}
+
+/// Whether a login service's newest backup is older than a restriction by staff or an import, and than
+/// [`MIN_RESTRICTION_BACKUP_AGE`].
+fn lacks_restriction(instance: &Instance) -> bool {
+    let newest = BackupSet::list(&instance.backup_folder(InstanceKind::Login))
+        .ok()
+        .and_then(|sets| sets.last()?.time())
+        .unwrap_or(0);
+    let Ok(config) = verifier::Config::read(&instance.config_file(ServerRole::Verifier)) else {
+        return false;
+    };
+
+    let has_later_event = |kind: &str| {
+        let request = LoginOperatorRequest::Events {
+            name: None,
+            most: 1,
+            filter: Some(EventFilter {
+                what: Some(kind.to_owned()),
+                // An event from a clock that was ahead would start backups until its time has come.
+                until: Some(verifier::now()),
+                ..EventFilter::default()
+            }),
+        };
+        let last: Vec<LoginEvent> = verifier::call_verifier(&config, &request).unwrap_or_default();
+        last.iter().any(|event| event.at >= newest.cast_signed())
+    };
+    unix_seconds() >= newest + MIN_RESTRICTION_BACKUP_AGE
+        && (LoginEvent::kinds_of_staff_restriction().into_iter()).any(has_later_event)
 }
 
 /// Starts a unit without waiting for it, since an off-site copy may take hours.

@@ -130,9 +130,17 @@ fn trust(is_unverified: bool) -> BackupTrust {
     }
 }
 
-pub(super) const HALT_WARNING: &str = "warning: somebody's access may have been taken away since this backup, and that could \
-    not be carried over, so nobody can sign in yet. Once the verifier runs, disable those users, take away those groups \
-    and revoke those devices again. Then run `dta login acknowledge`";
+/// Says from which time on changes must be repeated, if the restore has halted the sign-ins.
+pub(super) fn warn_of_halt(restored: &LoginRestoreReport) {
+    if let Some(alarm) = restored.rollback.filter(|alarm| alarm.halts) {
+        let warning = format!(
+            "{}, and may have taken somebody's access away, so nobody can sign in yet. Once the verifier runs, \
+             repeat those changes. Then run `dta login acknowledge`.",
+            alarm.describe_loss()
+        );
+        terminal_io::print_stderr(&format!("warning: {warning}\n"));
+    }
+}
 
 fn print_summary(restored: &LoginRestoreReport) {
     let note = |line: &str| terminal_io::print_stderr(&format!("{line}\n"));
@@ -167,14 +175,7 @@ fn print_summary(restored: &LoginRestoreReport) {
              backup, restore this one again with --discard-restrictions, and repeat the restrictions made since",
         );
     }
-    if restored.halts {
-        note(HALT_WARNING);
-    } else if carried.incomplete {
-        note(
-            "warning: the previous database could not be read in full, so users who were disabled and devices that \
-             were locked since the backup may sign in again. Disable and revoke them again",
-        );
-    }
+    warn_of_halt(restored);
 
     if let Some(path) = &restored.replaced {
         note(&format!(

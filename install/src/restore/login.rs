@@ -9,6 +9,7 @@ use cli_support::settings::{self, ensure_same_file_content};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
 use login::{BackupTrust, LoginDatabase, NewerRestrictions};
+use login_server::verifier::health::NotServingReason;
 use login_server::verifier::{self, LoadedVerifierConfig, database};
 use serde_json::json;
 
@@ -115,9 +116,7 @@ impl InstanceRestore<'_> {
                 "The database is restored, with {}.",
                 pluralise(restored.users, "user")
             ));
-            if restored.halts {
-                terminal_io::print_stderr(&format!("{}\n", super::database::HALT_WARNING));
-            }
+            super::database::warn_of_halt(&restored);
         }
 
         print_heading(4, 4, "the services");
@@ -139,12 +138,24 @@ impl InstanceRestore<'_> {
         self.finish()?;
 
         let issuer = loaded.config.issuer.as_str();
+        let halt = steps::login_status(instance)
+            .and_then(|status| status.counts.rollback)
+            .filter(|alarm| alarm.halts);
         if is_json() {
-            return self.print_json_report(json!({ "issuer": issuer }));
+            return self.print_json_report(json!({ "issuer": issuer, "halts": halt.is_some() }));
         }
 
         terminal_io::print_line(&format!("\nThe login service is restored at {issuer}."));
         steps::print_remaining_steps(instance);
+        if let Some(alarm) = halt {
+            let next = format!(
+                "nobody can sign in yet, because {}. Repeat them, and run `dta login acknowledge --instance {}{}`.",
+                alarm.describe_loss(),
+                instance.name,
+                instance.root_flag()
+            );
+            print_wrapped("Next: ", &next);
+        }
         print_wrapped("Next: ", "take the recovery key off this machine again.");
         Ok(())
     }
@@ -152,13 +163,17 @@ impl InstanceRestore<'_> {
     /// Waits until the D-TAs have given their revocations. Names those whose new log the operator must accept first.
     fn wait_for_dtas(&self) -> Result {
         let instance = &self.instance;
-        let can_stop_waiting = |status: verifier::VerifierStatus| {
-            status.health.reason.is_none() || !status.remedies.is_empty()
+        // The operator ends a halt after the restore.
+        let is_waiting = |status: &verifier::VerifierStatus| match status.not_serving_reason() {
+            Some(NotServingReason::RolledBack) => !status.counts.waiting_for.is_empty(),
+            _ => status.health.reason.is_some(),
         };
+        let can_stop_waiting =
+            |status: verifier::VerifierStatus| !is_waiting(&status) || !status.remedies.is_empty();
         if accept_log::dtas_with_refused_log(instance)?.is_empty() {
             steps::wait_until(|| steps::login_status(instance).is_some_and(can_stop_waiting));
         }
-        let waiting = steps::login_status(instance).filter(|status| status.health.reason.is_some());
+        let waiting = steps::login_status(instance).filter(is_waiting);
 
         let new_logs = accept_log::dtas_with_refused_log(instance)?.join(" and ");
         if !new_logs.is_empty() {
@@ -216,6 +231,16 @@ impl InstanceRestore<'_> {
             Some(server) => has_login(&server)?,
         };
 
+        let may_be_practice = self.is_below_another_root && !is_own && !self.args.check;
+        if has_survived && may_be_practice && flags.database.is_none() {
+            return Err(conflict(
+                "this may be a practice restore, and it would run on the live PostgreSQL database; nothing was changed",
+            )
+            .remedy_is(
+                "to practise, pass --database with an empty database. To use the live one, pass --database with its URL",
+            ));
+        }
+
         Ok(DryRunReport {
             users,
             has_database_survived: has_survived,
@@ -245,8 +270,8 @@ impl InstanceRestore<'_> {
         print_losses(&[
             "all sessions, refresh tokens and invitations. People type their PIN again".to_owned(),
             "users, devices and applications that were added since the backup. Such a device must enrol again".to_owned(),
-            "other changes since then: a user who was disabled or removed can sign in again, and so can a device \
-             that was replaced. A device that was revoked as lost stays blocked, unless the keys were rotated since"
+            "other changes since then, such as disabled users and replaced devices. Nobody can sign in until you have \
+             repeated them, and run `dta login acknowledge`. A device that was revoked as lost stays blocked, unless the keys were rotated since"
                 .to_owned(),
             "any key rotation since the backup. The old keys are restored, even if they were stolen. Devices that \
              were revoked under the new keys are restored too. In that case restore a later backup, or see \

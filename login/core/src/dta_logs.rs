@@ -2,7 +2,8 @@
 //! log with them, and what it has found. All verifiers share this.
 //!
 //! A request under the login's signing key without a note was made with a copy of that key. The service only reports
-//! it. If it stopped logins, a D-TA could switch the service off by inventing an entry.
+//! it. If it stopped logins, a D-TA could switch the service off by inventing an entry. But if several D-TAs have such
+//! requests from a time in which the database shows no verifier, the machine may be a snapshot that has forgotten them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -236,7 +237,8 @@ impl LoginContext<'_> {
             unnoted.extend((!self.store.is_any_spent(&note, self.now)?).then_some(request));
         }
 
-        self.update_comparison(|comparison| {
+        let mut is_from_downtime = false;
+        let unknown = self.update_comparison(|comparison| {
             if comparison.cursors.get(name) != before.as_ref() {
                 return Ok(None);
             }
@@ -270,10 +272,15 @@ impl LoginContext<'_> {
                         )));
                     }
                     Some(since) if request.signed_after < *since => {}
-                    Some(_) if may_be_own && !request.is_critical => {
-                        findings.cannot_tell_at = Some(self.now)
+                    Some(_) => {
+                        is_from_downtime |= self.was_down_at(request.at)?;
+                        match may_be_own && !request.is_critical {
+                            true => findings.cannot_tell_at = Some(self.now),
+                            false => {
+                                self.report_unknown(findings, page.dta, request, may_be_own)?
+                            }
+                        }
                     }
-                    Some(_) => self.report_unknown(findings, page.dta, request, may_be_own)?,
                 }
             }
 
@@ -287,7 +294,19 @@ impl LoginContext<'_> {
             }
 
             Ok(Some(comparison.findings.found - found))
-        })
+        })?;
+
+        if is_from_downtime {
+            self.contradict_downtime(page.dta, || {
+                self.update_comparison(|comparison| {
+                    for request in &mut comparison.findings.unknown {
+                        request.may_be_own |= self.was_down_at(request.at)?;
+                    }
+                    Ok(())
+                })
+            })?;
+        }
+        Ok(unknown)
     }
 
     pub fn log_findings(&self) -> Result<DtaLogFindings> {

@@ -254,6 +254,21 @@ impl LoginEventKind {
 impl LoginEvent {
     pub const KINDS: &[&str] = <LoginEventKind as strum::VariantNames>::VARIANTS;
 
+    /// The kinds by which staff or an import may have taken a right away. Locks and replaced devices are left out,
+    /// because users cause those all day.
+    pub fn kinds_of_staff_restriction() -> [&'static str; 6] {
+        use LoginEventKind as Kind;
+        [
+            Kind::UserChanged,
+            Kind::UserDisabled,
+            Kind::UserRemoved,
+            Kind::AppChanged,
+            Kind::AppRemoved,
+            Kind::Revoked,
+        ]
+        .map(Kind::name)
+    }
+
     /// Each kind with its sentence about nobody in particular, in the alphabetical order of the sentences.
     pub fn described_kinds() -> Vec<(&'static str, String)> {
         let describe = |name: &&'static str| {

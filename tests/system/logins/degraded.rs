@@ -369,13 +369,7 @@ fn on_postgres_logouts_and_revocations_that_fail_are_conditions() {
     instance.assert_clears("access-not-revoked");
     assert_eq!(sql(&instance, open_sessions), "0");
 
-    // A new pod has an empty state directory.
-    assert_eq!(instance.verifier.take().unwrap().terminate(), 0);
-    fs::remove_dir_all(instance.path(DATABASE).with_file_name("")).unwrap();
-    instance.start_verifier();
-    instance.assert_appears("no-anchor", "started with an empty state directory");
     let mut two = LoginMachine::join(&instance, "two");
-    instance.assert_clears("no-anchor");
 
     // In a rolling update, the last verifier with the old keys stops after the new one has started.
     let old_settings = sql(&instance, "SELECT settings FROM verifier LIMIT 1");

@@ -75,6 +75,13 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
         );
         instance.run(command).ok();
         instance.start_verifier();
+        // No anchor is left to show that nobody was shut out since the backup.
+        if users > 0 {
+            let refusal = instance.log_in("alice", "pin").failed(1);
+            assert!(refusal.contains("not available"), "{refusal}");
+            instance.run("login acknowledge --yes").ok();
+            wait_for("the lists", || instance.run("status").code == 0);
+        }
         assert_eq!(instance.json("status")["users"], users);
         assert_eq!(instance.log_in("alice", "pin").code == 0, users > 0);
         assert!(

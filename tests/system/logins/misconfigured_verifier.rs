@@ -424,14 +424,6 @@ fn a_dump_is_noticed_by_a_verifier_with_an_empty_disk() {
     };
     empty_disk(&mut instance);
     instance.start_verifier();
-    assert!(
-        instance
-            .verifier
-            .as_ref()
-            .unwrap()
-            .log()
-            .contains("cannot detect every rollback")
-    );
     assert!(alice.is_still_in());
 
     let dump = instance
@@ -454,15 +446,10 @@ fn a_dump_is_noticed_by_a_verifier_with_an_empty_disk() {
             .success()
     );
     instance.start_verifier();
+    let status = instance.run("status").failed(1);
+    assert!(status.contains("nobody can sign in"), "{status}");
+    instance.run("login acknowledge --yes").ok();
     await_health(&instance, instance.port, 200);
-    assert!(
-        instance
-            .verifier
-            .as_ref()
-            .unwrap()
-            .log()
-            .contains("an older copy")
-    );
     assert!(!alice.is_still_in() && serves(&instance, instance.port, "app"));
 }
 

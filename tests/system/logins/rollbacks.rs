@@ -13,7 +13,7 @@ use crate::common::login_instance::{DATABASE, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::phone::SimulatedPhone;
 use crate::common::portal_client::TestPortalClient;
-use crate::common::process::wait_for;
+use crate::common::process::{next_second, wait_for};
 
 /// Something that happens to a deployment. "One" is its first machine, and "two" its second.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,8 @@ enum Step {
     StartTwo,
     StopTwo,
     KillTwo,
-    /// Two's `state_dir` is lost, as a pod's is.
+    /// The machine's `state_dir` is lost.
+    WipeOne,
     WipeTwo,
     /// Copies `login.db` and its anchor, or takes a base backup.
     Copy,
@@ -34,6 +35,10 @@ enum Step {
     Change,
     /// A change that takes a right away: one disables a user.
     Restrict,
+    /// A change that the D-TAs log.
+    Enrol,
+    /// One refuses the sign-ins.
+    AwaitHalt,
     PutBack,
     PutBackWithAnchor,
     PutBackBackup,
@@ -78,7 +83,9 @@ fn a_rollback_of_sqlite_raises_the_alarm() {
             &[BackUp, Change, Restrict, StopOne, LoseFile, RestoreBackup, StartOne], Halt),
         ("limit: the whole directory", &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, StartOne], Quiet),
         ("the whole directory, and dta restore",
-            &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, RestoreInPlace, StartOne], Restored),
+            &[StopOne, Copy, StartOne, Change, StopOne, PutBackWithAnchor, RestoreInPlace, StartOne], Halt),
+        ("the whole directory, after an enrolment",
+            &[StopOne, Copy, StartOne, Enrol, StopOne, PutBackWithAnchor, StartOne], Halt),
     ]);
 }
 
@@ -100,19 +107,14 @@ fn a_rollback_of_postgres_raises_the_alarm_on_one_machine_and_on_a_spare() {
     #[rustfmt::skip]
     deployment.run_cases(&[
         ("all restart, but not the server", &[StopTwo, KillOne, StartTwo, StartOne], Quiet),
-        ("all restart in order", &[StopTwo, StopOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
         ("the server stops between the machines",
             &[StopTwo, ShutDownServer, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
-        ("a power cut of all", &[KillTwo, KillOne, StartServer, TimePasses, StartTwo, StartOne], Quiet),
+        ("a power cut of all", &[KillTwo, KillOne, StartServer, StartOne, AwaitHalt, StartTwo], Quiet),
         ("a new pod in a fail-over", &[KillTwo, WipeTwo, StartServer, StartTwo], Quiet),
-        ("a new machine, and a recent copy", &[StopTwo, WipeTwo, Copy, Change, KillOne, PutBack, StartTwo], Alarm),
-        ("a cold spare", &[StopTwo, Copy, Change, KillOne, PutBack, StartTwo], Alarm),
-        ("a new pod", &[StopTwo, WipeTwo, Copy, Change, KillOne, PutBack, TimePasses, StartTwo], Alarm),
-        ("a cold spare, and a copy from while all were stopped",
-            &[StopTwo, TimePasses, StartOne, StopOne, Copy, StartOne, Change, KillOne, PutBack, StartTwo], Alarm),
-        ("limit: a copy from just after all had stopped",
-            &[StopTwo, StopOne, Copy, StartOne, Change, KillOne, PutBack, StartTwo], Quiet),
-        ("the machine that saw more returns", &[StartOne], Alarm),
+        ("a fail-over, and all restart",
+            &[Copy, Change, KillTwo, KillOne, PutBack, StartOne, AwaitHalt, StartTwo], Alarm),
+        ("a new pod, and no witness",
+            &[Copy, Change, Restrict, KillTwo, KillOne, WipeOne, PutBack, StartOne], Halt),
     ]);
 }
 
@@ -182,14 +184,18 @@ impl Deployment {
         });
         self.take(StartOne);
         wait_for("the D-TAs' lists", || {
-            self.status()["waiting_for"] == serde_json::json!([])
+            let status = self.instance.run("status --json").stdout;
+            let status: Value = status.parse().unwrap();
+            status["waiting_for"] == serde_json::json!([]) && status["reason"] == "rolled-back"
         });
         await_health(&self.instance, self.instance.port, 503);
         let mut browser = TestPortalClient::new(&self.instance);
         let refusal = self.phone.sign_in(&mut browser, None).unwrap_err();
         assert_eq!(refusal.status, 503, "{case}");
-        assert_eq!(self.status()["reason"], "rolled-back", "{case}");
+        let log = self.instance.verifier.as_ref().unwrap().log();
+        assert!(log.contains("): changes since 2"), "{case}: {log}");
         let findings = self.instance.run("doctor --root .").stdout;
+        let findings = Vec::from_iter(findings.split_whitespace()).join(" ");
         assert!(findings.contains("nobody can sign in"), "{findings}");
 
         self.instance.run("login acknowledge --yes").ok();
@@ -256,6 +262,7 @@ impl Deployment {
                 assert_eq!(verifier.unwrap().terminate(), 0);
             }
             KillTwo => self.two.as_mut().unwrap().servers[0] = None,
+            WipeOne => fs::remove_dir_all(instance.path(DATABASE).with_file_name("")).unwrap(),
             WipeTwo => {
                 fs::remove_dir_all(instance.path("two").join(DATABASE).with_file_name("")).unwrap();
             }
@@ -284,6 +291,14 @@ impl Deployment {
                     .run(&format!("user disable user{}", self.case_number))
                     .ok(),
             ),
+            Enrol => {
+                next_second();
+                instance.add_enrolled_user(&format!("user{}", self.case_number));
+                next_second();
+            }
+            AwaitHalt => wait_for("the halt", || {
+                (instance.run("status").stderr).contains("start any other verifier")
+            }),
             PutBack if instance.postgres.is_some() => {
                 let cluster = instance.postgres.as_mut().unwrap();
                 let old = self.base_backup.take().unwrap();

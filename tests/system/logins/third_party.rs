@@ -209,10 +209,10 @@ fn with_a_clock(name: &str, keys: impl FnOnce(&LoginInstance) -> String) {
         super::stolen_key::use_stolen_key(&instance);
         // An anchor that is ahead of the database raises the other alarm.
         instance.verifier = None;
-        instance.write(
-            "var/lib/dta-login/login/login.anchor",
-            "9000000000000\n0\n0\n",
-        );
+        let file = "var/lib/dta-login/login/login.anchor";
+        let anchor = std::fs::read_to_string(instance.path(file)).unwrap();
+        let (_, rest) = anchor.split_once('\n').unwrap();
+        instance.write(file, &format!("9000000000000\n{rest}")[..]);
         instance.start_verifier();
         wait_for("the lists", || {
             let status: serde_json::Value = instance.run("status --json").stdout.parse().unwrap();

@@ -157,6 +157,7 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     login.sh(restore).failed(WAITING);
     login.start();
     login.sh(restore).ok();
+    login.sh("dta login acknowledge --root . --yes").ok();
     login.log_in("bob").ok();
     login.enrol("add", "eve");
 }

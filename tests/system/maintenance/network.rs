@@ -115,6 +115,7 @@ fn a_login_keeps_the_proxy_of_its_set_up_also_after_a_restore_and_shows_nobody_t
     login.sh(restore).failed(WAITING);
     login.start();
     login.sh(restore).ok();
+    login.sh("dta login acknowledge --root . --yes").ok();
     login.enrol("add", "bob");
 
     // A login of an earlier release has no such file.

@@ -520,6 +520,7 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
 
     let mut login = restoring::restored_login(&world, "reinstalled");
     assert_output_contains(login.findings("logs"), "fail: somebody else has used");
+    login.sh("dta login acknowledge --root . --yes").ok();
 
     login
         .sh("dta login request --new-keys --root . >../login.request")

@@ -46,10 +46,12 @@ pub(super) fn restored_login(world: &TestDeployment, directory: &str) -> Deploye
     assert_output_contains(&first.stdout, "What a restore loses: - all sessions");
     first.failed(WAITING);
     login.start();
+    let printed = login.sh(restore).ok();
     assert_output_contains(
-        login.sh(restore).ok(),
+        &printed,
         "The login service is restored at https://localhost",
     );
+    assert_output_contains(printed, "nobody can sign in yet, because changes since 2");
     login
 }
 
@@ -147,6 +149,8 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
         login.sh("dta backup --root .").ok();
         login.lose();
         login = restored_login(&world, &format!("login{round}"));
+        login.log_in("kim").failed(1);
+        login.sh("dta login acknowledge --root . --yes").ok();
         login.log_in("kim").ok();
         login.log_in(&lost).failed(4);
         login.enrol("add", &format!("new{round}"));
@@ -193,6 +197,7 @@ fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_
         .sh("dta login accept-log --root . --dta east --yes")
         .ok();
     wait_for("the end of the restore", || login.sh(restore).code == 0);
+    login.sh("dta login acknowledge --root . --yes").ok();
 
     east.sh("rm -r ../acme").ok();
     east.sh("mkdir ../acme; cp etc/dta/east/ca.pem ../acme; cd ../acme; dta request new-key --out acme.key
@@ -707,12 +712,18 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
             "--database can no longer be applied",
         );
         login.sh(&restore(&database, "--yes")).ok();
+        login.sh("dta login acknowledge --root . --yes").ok();
         login.log_in("kim").ok();
         assert_eq!(
             cluster.sql(&database, "SELECT count(*) FROM device").trim(),
             "1"
         );
     }
+
+    // A practice restore stays off that database.
+    let practice = "dta restore var/backups/dta-login/login --root ../practice --recovery-key ../recovery-key --yes";
+    assert_output_contains(login.sh(practice).failed(6), "the live PostgreSQL database");
+    assert!(!world.path().join("practice/etc").exists());
 }
 
 #[test]
@@ -912,6 +923,7 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_fixes_a
 
     login.lose();
     let login = restored_login(&world, "login2");
+    login.sh("dta login acknowledge --root . --yes").ok();
     login.log_in("kim").ok();
     assert_output_contains(
         login.findings("copy"),

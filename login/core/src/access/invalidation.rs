@@ -75,9 +75,12 @@ impl LoginContext<'_> {
 
     /// Ends what rested on a user's earlier address or groups.
     pub(crate) fn apply_user_change(&self, old: &User, new: &User) -> Result<()> {
-        // An invitation may have gone to the wrong address, and whoever reads that could ask for another.
+        // An invitation may have gone to the wrong address.
         if old.email != new.email {
             self.store.end_codes(CodeSelector::OfUsers(&[new.id]))?;
+        }
+        // If the former address came back, whoever reads it could ask for an invitation.
+        if old.email.as_ref().is_some_and(|old| !new.has_address(old)) {
             self.store.note_restriction();
         }
 

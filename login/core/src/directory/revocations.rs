@@ -159,7 +159,7 @@ impl LoginContext<'_> {
                 self.store.note_restriction();
 
                 let mut ended = Vec::new();
-                let is_blind = self.store.was_restored_from_before(from)?;
+                let is_blind = self.store.has_lost_events_between(from, to)?;
                 let active_since = if is_blind { 0 } else { from };
                 for user in self.store.users_active_since(active_since)? {
                     let exposed = self.exposed_devices(user, from, to, is_blind)?;

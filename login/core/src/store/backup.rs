@@ -13,14 +13,14 @@ use super::database::{DatabaseLocation, LoginDatabase};
 use super::rollback_alarm::ROLLBACK_ALARM_ROW;
 use super::row_key::RowMacKey;
 use super::state_dir::{DATABASE_FILE, LoginStateDir, io_error_at};
-use super::{LoginStore, placeholders, schema};
+use super::{LoginStore, RollbackAlarm, placeholders, schema};
 use crate::dta_logs::{DtaLogFindings, LOG_COMPARISON_ROW};
 use crate::records::InstanceValue;
 use crate::settings::LoginSettings;
 use crate::{Result, Seconds};
 
-/// The tables that matter only to running verifiers.
-const TRANSIENT_TABLES: [&str; 5] = ["answered", "pending", "errand", "verifier", "lease"];
+/// The tables that matter only to running verifiers. A backup keeps the heartbeats, which name its witnesses.
+const TRANSIENT_TABLES: [&str; 4] = ["answered", "pending", "errand", "lease"];
 /// Rows in one `INSERT`.
 const ROWS_PER_INSERT: usize = 64;
 
@@ -43,12 +43,15 @@ pub struct LoginRestoreReport {
     pub carried_over: CarriedRestrictions,
     /// A restriction may be lost, so nobody can sign in until the rollback alarm is acknowledged.
     pub halts: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackAlarm>,
 }
 
 impl LoginDatabase {
     /// Checks a copy of `backup`, and puts it in place. Until the very end, a failure or a kill changes nothing.
     ///
     /// The copy gets a new key for its MACs. Once every wrapping key has changed too, the old key is worth nothing.
+    /// `verifier` is the name in this machine's heartbeats.
     pub fn restore(
         location: DatabaseLocation<'_>,
         backup: &Path,
@@ -56,10 +59,13 @@ impl LoginDatabase {
         restrictions: NewerRestrictions,
         settings: &LoginSettings,
         now: Seconds,
+        verifier: &str,
     ) -> Result<LoginRestoreReport> {
         let state_dir = LoginStateDir::open(location.directory)?;
         File::open(backup).map_err(io_error_at(backup))?;
-        // The backup may be `login.db` itself.
+        // That is how an operator says that the whole state directory is a snapshot, with an anchor that is as old.
+        let is_in_place =
+            backup.canonicalize().ok() == state_dir.path(DATABASE_FILE).canonicalize().ok();
         state_dir.set_foreign_wal_aside()?;
 
         let (version, scratch) = {
@@ -93,30 +99,39 @@ impl LoginDatabase {
             .and_then(LoginStore::unacknowledged_alarms);
         let carried_over = store.exclusively(|| {
             store.raise_generation_above(state_dir.generation_floor())?;
-            store.mark_restored(settings, now)?;
+            store.mark_restored(now)?;
+            store.await_revocation_lists(settings)?;
+            let was_shared = store.has_other_verifier(verifier, 0)?;
+            store.deregister_all_verifiers()?;
             store.delete_transient_rows()?;
             for alarm in alarms.iter().flatten() {
                 store.put(alarm)?;
             }
             store.rekey_rows(&store.key, settings)?;
 
+            let backed_up_at = store.last_used_at()?;
             let mut carried = CarriedRestrictions::default();
+            let mut has_all = true;
             if restrictions == NewerRestrictions::Keep {
-                let backed_up_at = store.last_used_at()?;
-                let mut has_all = store.last_restriction()? >= state_dir.anchored_restriction();
+                // One machine's anchor cannot answer for the others.
+                let last = store.last_restriction()?;
+                has_all = state_dir.has_witnessed(last) && !was_shared;
                 if let Some(replaced) = &previous_store {
                     carried = store.carry_restrictions_from(replaced, backed_up_at, now)?;
-                    has_all |= !carried.incomplete
+                    has_all |= carried.is_from_whole_successor()
+                        && state_dir.anchored_restriction() >= last.max(1)
                         && replaced
                             .has_anchored_restrictions(&state_dir)
                             .unwrap_or(false);
                 } else {
                     carried.incomplete = previous.is_some();
                 }
+                has_all &= !is_in_place;
+            }
 
-                if !has_all {
-                    store.mark_rolled_back(settings, now, backed_up_at, true)?;
-                }
+            // No anchor can be compared with a restored database, so the witnesses that the backup awaited are no help.
+            if !has_all || store.awaited_witnesses()?.is_some() {
+                store.mark_rolled_back(settings, now, backed_up_at, true)?;
             }
             store.forget_restriction_numbers()?;
             Ok(carried)
@@ -125,7 +140,7 @@ impl LoginDatabase {
         drop(previous);
 
         let users = store.count_enabled_users()?;
-        let halts = store.rollback_alarm()?.is_some_and(|alarm| alarm.halts);
+        let rollback = store.rollback_alarm()?;
         let generation = store.generation()?;
 
         if let Some(server) = location.server {
@@ -148,7 +163,8 @@ impl LoginDatabase {
             verified,
             replaced,
             carried_over,
-            halts,
+            halts: rollback.is_some_and(|alarm| alarm.halts),
+            rollback,
         })
     }
 

@@ -358,11 +358,12 @@ impl LoginStore<'_> {
         Ok(oldest.is_some_and(|oldest| oldest <= time))
     }
 
-    /// Whether the database was put back after `time`, in a state that has no event from `time` on.
-    pub(crate) fn was_restored_from_before(&self, time: Seconds) -> Result<bool> {
+    /// Whether the database was put back after `from`, in a state that has no event after `to`. Its lost commits then
+    /// reach into that period.
+    pub(crate) fn has_lost_events_between(&self, from: Seconds, to: Seconds) -> Result<bool> {
         let sql = "SELECT count(*) FROM meta WHERE restored_at > ?1
-                   AND NOT EXISTS (SELECT 1 FROM event WHERE at >= ?1 AND at < restored_at)";
-        self.query_value(sql, &[&time])
+                   AND NOT EXISTS (SELECT 1 FROM event WHERE at > ?2 AND at < restored_at)";
+        self.query_value(sql, &[&from, &to])
     }
 
     /// The user's devices on which a PIN was typed in that period, right or wrong.

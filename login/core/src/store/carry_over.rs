@@ -29,6 +29,16 @@ pub struct CarriedRestrictions {
     /// The replaced database is older than the backup, as after a restore of the wrong one. What it lacks may then be
     /// rights that were granted later, and only the operator can tell those from restrictions.
     pub from_older: bool,
+    /// The replaced database has never heard of a user of the backup.
+    #[serde(skip)]
+    lacks_users: bool,
+}
+
+impl CarriedRestrictions {
+    /// Whether the replaced database continued the backup, and was read in full.
+    pub(super) fn is_from_whole_successor(&self) -> bool {
+        !(self.incomplete || self.from_older || self.lacks_users)
+    }
 }
 
 /// What the replaced database says about one user of the backup.
@@ -64,6 +74,7 @@ impl LoginStore<'_> {
                     continue;
                 };
 
+                carried.lacks_users |= newer.user.is_none() && !newer.was_removed;
                 let has_changed = self.restrict_user(user, &newer, now)?;
                 let has_lost_devices = self.restrict_devices(user, &newer.devices, now)?;
                 if has_changed || has_lost_devices {
@@ -99,6 +110,7 @@ impl LoginStore<'_> {
         let mut user = old.clone();
         if let Some(newer) = &newer.user {
             user.groups.retain(|group| newer.is_in(group));
+            user.email.take_if(|old| !newer.has_address(old));
             if newer.is_disabled() && (!old.is_disabled() || !newer.is_unlisted()) {
                 (user.disabled_at, user.unlisted_at) = (newer.disabled_at, newer.unlisted_at);
             }
@@ -117,7 +129,7 @@ impl LoginStore<'_> {
         let changes = UserChanges::between(old, &user);
         let detail = old.changes_to(&user).join(", ");
         let mut events = Vec::new();
-        if user.groups != old.groups {
+        if user.groups != old.groups || user.email != old.email {
             events.push(NewLoginEvent {
                 detail: Some(&detail),
                 changes: Some(&changes),

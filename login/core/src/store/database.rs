@@ -18,6 +18,7 @@ use super::state_dir::{
     SQLITE_SUFFIXES, read_anchor,
 };
 use super::upgrade::FINGERPRINTS_FILE;
+use super::witnesses::VerifierDowntime;
 use super::{DatabaseHead, LoginStore};
 use crate::ids::{DatabaseEra, UserId};
 use crate::settings::LoginSettings;
@@ -48,9 +49,6 @@ pub enum DatabaseStartupState {
     /// No trace of a login, so it made a database.
     Created,
     Unchanged,
-    /// A login in PostgreSQL that is no dump. This machine does not remember it, so it could be an older copy of the
-    /// server's files.
-    WithoutAnchor,
     Version1,
     /// A backup, or another older copy. Its invitations and sessions have ended, and the alarm is raised.
     OlderCopy,
@@ -63,7 +61,7 @@ pub struct LoginDatabase {
     /// it must go after `sql`.
     pub(super) state_dir: Option<Arc<LoginStateDir>>,
     /// The key of the MACs, and the era in which it was read.
-    key: Mutex<(DatabaseEra, Arc<RowMacKey>)>,
+    pub(super) key: Mutex<(DatabaseEra, Arc<RowMacKey>)>,
     /// The rows of `login.db` have a new key, whose commit this process still waits for.
     is_renewing: AtomicBool,
     /// The last era of PostgreSQL in which the database was found not to have been rolled back.
@@ -72,6 +70,9 @@ pub struct LoginDatabase {
     pub(super) serving_era: Mutex<Option<DatabaseEra>>,
     /// The era of PostgreSQL in which this process last left a mark.
     pub(super) marked_era: Mutex<Option<DatabaseEra>>,
+    /// The name in this machine's heartbeats in PostgreSQL.
+    pub(super) verifier: String,
+    pub(super) downtime: Mutex<VerifierDowntime>,
     /// A row was forged, so the next check reads them all.
     pub(super) needs_full_check: AtomicBool,
     /// The schema in PostgreSQL was not ours when it was last examined.
@@ -150,7 +151,7 @@ impl LoginDatabase {
     /// Once a minute, and after a failure: checks that the database is ours and takes a write. Returns whether it was an
     /// older copy, which it then treats as restored.
     pub fn check(&self, settings: &LoginSettings) -> Result<bool> {
-        let was_older = self.is_shared() && self.upgrade_and_detect_rollback(settings, None)?;
+        let was_older = self.is_shared() && self.upgrade_and_detect_rollback(settings, false)?;
         let store = self.store(settings)?;
         if self.needs_full_check.load(Ordering::Relaxed) {
             store.verify_all_rows()?;
@@ -229,6 +230,8 @@ impl LoginDatabase {
             verified_era: Mutex::default(),
             serving_era: Mutex::default(),
             marked_era: Mutex::default(),
+            verifier: String::new(),
+            downtime: Mutex::default(),
             needs_full_check: AtomicBool::default(),
             has_foreign_schema: AtomicBool::default(),
             refunds: Arc::default(),
@@ -385,12 +388,16 @@ impl LoginStore<'_> {
         self.run(sql, &[&least])
     }
 
-    /// An older copy has invitations that were used and sessions that were ended since, and lacks revocations.
-    pub(super) fn mark_restored(&self, settings: &LoginSettings, now: Seconds) -> Result<()> {
+    /// An older copy has invitations that were used and sessions that were ended since.
+    pub(super) fn mark_restored(&self, now: Seconds) -> Result<()> {
         self.end_codes_and_sessions()?;
         self.rotate_epoch()?;
-        self.set_awaited_lists(settings.revocation_lists().map(|(list, _)| list).collect())?;
         self.run("UPDATE meta SET restored_at = ?1", &[&now])
+    }
+
+    /// For a database that may lack revocations, of which any one D-TA may be the only one to know.
+    pub(super) fn await_revocation_lists(&self, settings: &LoginSettings) -> Result<()> {
+        self.set_awaited_lists(settings.revocation_lists().map(|(list, _)| list).collect())
     }
 
     fn read_key(&self, settings: &LoginSettings) -> Result<RowMacKey> {

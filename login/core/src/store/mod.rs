@@ -14,7 +14,7 @@
 //! | `sqlite_file`, `schema`, `upgrade` | opening `login.db` |
 //! | `postgres`, `postgres_catalogue`, `postgres_indexes`, `rollback_marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `undelivered` | how many logouts and emails were given up |
-//! | `restrictions` | whether what was lost took a right away |
+//! | `restrictions`, `witnesses` | whether what was lost took a right away, and who can tell |
 //! | `rollback_alarm` | what follows when either database has gone back |
 //! | `event_log` | the events as lines of JSON, for a SIEM |
 //! | `backup`, `carry_over` | backup and restore |
@@ -50,6 +50,7 @@ mod undelivered;
 mod upgrade;
 mod user_flags;
 mod users_and_devices;
+mod witnesses;
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Write;

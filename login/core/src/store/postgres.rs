@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::Hex;
+use base::sync::lock;
 use serde::{Deserialize, Serialize};
 use sql::{PostgresConnectOptions, PostgresDatabase};
 
+use super::cluster_members::HEARTBEAT_TIMEOUT;
 use super::columns::{column, to_columns};
 use super::database::{DatabaseStartupState, LoginDatabase, StateDirHistory};
 use super::postgres_catalogue::ConnectionLimit;
@@ -68,19 +70,23 @@ impl LoginDatabase {
             }
         }
 
-        if found == DatabaseStartupState::Unchanged && state_dir.anchored_generation().is_none() {
-            found = DatabaseStartupState::WithoutAnchor;
-        }
-
         state_dir.create_anchor(state_dir.generation_floor())?;
         database.state_dir = Some(Arc::new(state_dir));
-        if database.upgrade_and_detect_rollback(settings, Some(verifier))? {
+        verifier.clone_into(&mut database.verifier);
+        if database.upgrade_and_detect_rollback(settings, true)? {
             found = DatabaseStartupState::OlderCopy;
         }
 
         let store = database.store(settings)?;
         store.verify_all_rows()?;
         store.recount_groups()?;
+        let now = store.head().now;
+        if let Some(last_used) = store.last_used_at()?
+            && !store.has_other_verifier(verifier, now)?
+        {
+            // A fail-over can lose the commits since the last mark, without a trace in any anchor.
+            lock(&database.downtime).period = last_used + HEARTBEAT_TIMEOUT..now;
+        }
         if store.last_restriction()? == 0 {
             // The database is new, restored or upgraded, so no earlier copy is known to have its restrictions.
             store.atomically(|| {
@@ -122,41 +128,25 @@ impl LoginDatabase {
     }
 
     /// Brings the tables to today's version. If the database was rolled back, treats it as restored, and returns
-    /// `true`. Of several verifiers that notice, only the first does. `starting` is the name of a verifier that has not
-    /// been running, and so may have missed what the database has lost.
+    /// `true`. Of several verifiers that notice, only the first does.
     pub(super) fn upgrade_and_detect_rollback(
         &self,
         settings: &LoginSettings,
-        starting: Option<&str>,
+        is_starting: bool,
     ) -> Result<bool> {
-        let anchor = self.state_dir().anchor();
-        let anchored = anchor.generation;
-        let mut store = self.unchecked_store()?;
-        let head = store.postgres_head()?;
-        store.adopt_head(head, settings)?;
-        store.event_log = settings.event_log;
+        loop {
+            let mut store = self.unchecked_store()?;
+            let head = store.postgres_head()?;
+            store.adopt_head(head, settings)?;
+            store.event_log = settings.event_log;
 
-        let caught_up = store.upgrade_postgres().and_then(|()| {
-            let is_older = store.was_rolled_back(anchor)?
-                || starting.map_or(Ok(false), |name| store.lacks_witness(name, anchored))?;
-            if !is_older {
-                return Ok(false);
+            let detected = (store.upgrade_postgres())
+                .and_then(|()| store.detect_rollback(settings, is_starting));
+            // A refusal says that a new era has begun meanwhile.
+            if let Some(was_older) = none_if_refused(detected)? {
+                return Ok(was_older);
             }
-            store.verify_all_rows()?;
-            store.exclusively(|| {
-                let halts = store.may_lack_restriction(anchor, starting)?;
-                store.mark_rolled_back(settings, head.now, store.lost_since(anchored)?, halts)?;
-                store.begin_era()?;
-                store.restart_marks(anchored, halts).map(|()| true)
-            })
-        });
-
-        // The refusal says that a new era has begun meanwhile.
-        let was_older = none_if_refused(caught_up)?.unwrap_or(false);
-        if was_older {
-            store.wait_for_head_caches();
         }
-        Ok(was_older)
     }
 
     /// After a reload: takes a new password or CA, if a connection works with it.
@@ -185,6 +175,41 @@ impl LoginDatabase {
 }
 
 impl LoginStore<'_> {
+    /// Compares the database with this verifier's anchor, and with what other verifiers may have seen.
+    fn detect_rollback(&self, settings: &LoginSettings, is_starting: bool) -> Result<bool> {
+        let name = &self.database.verifier;
+        let anchor = self.database.state_dir().anchor();
+        let missing = match is_starting {
+            true => self.missing_witnesses(name, anchor.generation)?,
+            false => Vec::new(),
+        };
+
+        // Nobody else can tell what this verifier has seen.
+        let has_lost_anchor =
+            anchor.generation == 0 && (missing.contains(name) || self.is_awaited_witness(name)?);
+        let is_older = has_lost_anchor || self.was_rolled_back(anchor)?;
+        if !is_older && missing.is_empty() {
+            return self.stop_awaiting_witness(name).map(|()| false);
+        }
+
+        self.verify_all_rows()?;
+        self.exclusively(|| {
+            let halts = has_lost_anchor || self.lacks_restriction(anchor)?;
+            let lost_since = self.lost_since(anchor)?;
+            if is_older {
+                let loss = self.mark_rolled_back(settings, self.head().now, lost_since, halts)?;
+                self.restart_marks(anchor.generation, loss)?;
+            }
+            if !halts && !missing.is_empty() {
+                self.await_witnesses(&missing, lost_since)?;
+            }
+            self.stop_awaiting_witness(name)?;
+            self.begin_era()
+        })?;
+        self.wait_for_head_caches();
+        Ok(is_older)
+    }
+
     /// A restart of the whole server, a fail-over and a restore each begin a new era. All verifiers go by the server's
     /// clock.
     pub(super) fn postgres_head(&self) -> Result<DatabaseHead> {

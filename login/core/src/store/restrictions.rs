@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::LoginStore;
 use super::rollback_marks::{GenerationGap, MAX_GAPS};
 use super::state_dir::{DatabaseAnchor, LoginStateDir};
-use crate::Result;
-use crate::cluster_members::STOPPED;
+use crate::{Result, Seconds};
 
 const RESTRICTIONS_ROW: &str = "restrictions";
 
@@ -22,6 +21,9 @@ struct RestrictionHistory {
     last: i64,
     /// The generations that rollbacks have lost without stopping the sign-ins. A verifier that was down may know better.
     lost: Vec<GenerationGap>,
+    /// When the first of those losses began. An earlier release drops this.
+    #[serde(default)]
+    lost_since: Option<Seconds>,
 }
 
 impl LoginStore<'_> {
@@ -60,7 +62,7 @@ impl LoginStore<'_> {
         self.raise_generation_above(self.last_restriction()?)?;
         let history = RestrictionHistory {
             last: self.generation()?,
-            lost: Vec::new(),
+            ..RestrictionHistory::default()
         };
         self.put_instance_value(RESTRICTIONS_ROW, &history)
     }
@@ -90,42 +92,32 @@ impl LoginStore<'_> {
         Ok(lost.iter().any(|gap| gap.contains(anchor.restriction)))
     }
 
-    /// For PostgreSQL: whether the anchor shows lost commits, and cannot rule out a restriction among them. `starting` is
-    /// the name of a verifier that has not been running.
-    pub(super) fn may_lack_restriction(
-        &self,
-        anchor: DatabaseAnchor,
-        starting: Option<&str>,
-    ) -> Result<bool> {
-        if self.has_overlooked_restriction(anchor)? {
-            return Ok(true);
-        }
-        if !self.lacks_generation(anchor.generation)? {
-            return Ok(false);
-        }
-        if anchor.restriction > self.last_restriction()?
-            || self.lacks_generation(anchor.restriction)?
-        {
-            return Ok(true);
-        }
-
-        // The anchor knows nothing of an earlier release's restrictions, or of those made while this verifier was down.
-        // A verifier that has used the database since the rollback has answered for the latter.
-        let is_first = self.generation()? < anchor.generation;
-        let mut running = self.cluster_members(0)?;
-        running.retain(|one| one.release != STOPPED);
-        Ok(running.iter().any(|one| {
-            !one.details.numbers_restrictions
-                || (is_first && starting.is_some_and(|own_name| one.name != own_name))
-        }))
+    /// For PostgreSQL: whether the anchor shows that a restriction was lost.
+    pub(super) fn lacks_restriction(&self, anchor: DatabaseAnchor) -> Result<bool> {
+        Ok(self.has_overlooked_restriction(anchor)?
+            || (self.lacks_generation(anchor.generation)?
+                && (anchor.restriction > self.last_restriction()?
+                    || self.lacks_generation(anchor.restriction)?)))
     }
 
     /// Keeps `gaps` for the verifiers that have yet to see this rollback.
-    pub(super) fn remember_loss(&self, gaps: Vec<GenerationGap>) -> Result<()> {
+    pub(super) fn remember_loss(
+        &self,
+        gaps: Vec<GenerationGap>,
+        since: Option<Seconds>,
+    ) -> Result<()> {
         let mut history = self.restriction_history()?;
+        history.lost_since = match history.lost.is_empty() {
+            true => since,
+            false => since.min(history.lost_since),
+        };
         history.lost.splice(..0, gaps);
         history.lost.truncate(MAX_GAPS);
         self.put_instance_value(RESTRICTIONS_ROW, &history)
+    }
+
+    pub(super) fn remembered_loss_since(&self) -> Result<Option<Seconds>> {
+        Ok(self.restriction_history()?.lost_since)
     }
 
     fn restriction_history(&self) -> Result<RestrictionHistory> {

@@ -7,29 +7,21 @@
 //! |---|---|
 //! | lacks the mark in this machine's anchor | `meta.generation` is lower. Or another verifier has worked on since: the first mark of each era leaps ahead, and the row `gaps` keeps the generations that it skipped |
 //! | is a copy | the rows of the last mark lie in another transaction, table or database |
-//! | may have had a later mark, which this machine has missed | nothing. [`DatabaseHistoryEnd::suggests_rollback`] decides by how its history ends |
-//!
-//! Only the first proves a loss, and `restrictions` then decides whether people may still sign in.
+//! | may have had a later mark, which this machine has missed | nothing, so `witnesses` asks the other machines |
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use serde::{Deserialize, Serialize};
 
-use super::LoginStore;
-use super::cluster_members::HEARTBEAT_TIMEOUT;
 use super::state_dir::DatabaseAnchor;
-use crate::cluster_members::{ClusterMember, STOPPED};
+use super::{LoginStore, RollbackAlarm};
 use crate::{Error, Result, Seconds};
 
 const ORIGIN_ROW: &str = "origin";
 const GAPS_ROW: &str = "gaps";
 /// A verifier that stays down for more starts of the server than this has no witness left in `gaps`.
 pub(super) const MAX_GAPS: usize = 100;
-/// A running verifier marks a new era within about two seconds. A starting verifier waits this long for such a mark.
-const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
-const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// No generation strictly between these two was ever committed in this database.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -62,48 +54,6 @@ impl GenerationGaps {
     }
 }
 
-/// What a starting verifier finds in a database whose server has restarted since the last mark.
-struct DatabaseHistoryEnd {
-    /// The last heartbeat of each verifier.
-    heartbeats: Vec<ClusterMember>,
-    generation: i64,
-    now: Seconds,
-    /// Whether the server replayed its log when it started, as it does from a base backup, from a snapshot of a running
-    /// server, as a standby, and after a crash.
-    has_recovered: bool,
-}
-
-impl DatabaseHistoryEnd {
-    /// Whether other verifiers may have worked on after this end, so that only their anchors could show a rollback.
-    fn suggests_rollback(&self, own_name: &str, anchored: i64) -> bool {
-        let Some(end) = self.heartbeats.iter().map(|one| one.seen_at).max() else {
-            return false;
-        };
-        let (stopped, running): (Vec<_>, Vec<_>) = self
-            .heartbeats
-            .iter()
-            .filter(|one| one.seen_at > end.saturating_sub(HEARTBEAT_TIMEOUT))
-            .partition(|one| one.release == STOPPED);
-
-        // Only a verifier that saw the end can vouch for it, and only with its anchor. A new container has another name,
-        // but the same anchor.
-        let last = if running.is_empty() {
-            &stopped
-        } else {
-            &running
-        };
-        let is_successor = anchored == self.generation && running.len() + stopped.len() == 1;
-        if anchored > 0 && (is_successor || last.iter().any(|one| one.name == own_name)) {
-            return false;
-        }
-
-        // A restored server may have been restarted again, which hides its recovery. But in a restart of all machines,
-        // this verifier may merely have stopped before the server, and the others after it.
-        let is_abandoned = !running.is_empty() && end <= self.now - HEARTBEAT_TIMEOUT;
-        self.has_recovered || (is_abandoned && stopped.iter().all(|one| one.name != own_name))
-    }
-}
-
 impl LoginStore<'_> {
     /// Whether the database is a copy, or lacks something that this machine has anchored.
     pub(super) fn was_rolled_back(&self, anchor: DatabaseAnchor) -> Result<bool> {
@@ -119,7 +69,7 @@ impl LoginStore<'_> {
 
     /// A mark writes `meta` and the row `origin` in one transaction, and a dump brings both back in others. A tool that
     /// compacts tables, such as `pg_repack`, moves only `origin`, because `meta` has no key.
-    fn is_copy(&self) -> Result<bool> {
+    pub(super) fn is_copy(&self) -> Result<bool> {
         let sql = "SELECT count(*) FROM site, meta WHERE name = ?1 AND content NOT IN (
                    '\"' || site.xmin::text || ' ' || site.tableoid::text || '\"',
                    '\"' || meta.xmin::text || ' ' || site.tableoid::text || '\"')";
@@ -141,44 +91,19 @@ impl LoginStore<'_> {
         Ok(self.instance_value(GAPS_ROW)?.unwrap_or_default())
     }
 
-    /// For a starting verifier: whether the database looks restored, and no running verifier vouches for it with a mark.
-    pub(super) fn lacks_witness(&self, own_name: &str, anchored: i64) -> Result<bool> {
-        if !self.is_last_mark_from_earlier_era()? {
-            return Ok(false);
-        }
-
-        // A server that withholds this function may have recovered.
-        let sql = "SELECT (pg_last_wal_replay_lsn() IS NOT NULL)::integer";
-        let end = DatabaseHistoryEnd {
-            heartbeats: self.cluster_members(0)?,
-            generation: self.head().generation,
-            now: self.head().now,
-            has_recovered: self.query_value(sql, &[]).unwrap_or(true),
-        };
-        if !end.suggests_rollback(own_name, anchored) {
-            return Ok(false);
-        }
-
-        let began = Instant::now();
-        while self.is_last_mark_from_earlier_era()? {
-            if began.elapsed() > WITNESS_TIMEOUT {
-                return Ok(true);
-            }
-            std::thread::sleep(WITNESS_POLL_INTERVAL);
-        }
-        Ok(false)
-    }
-
-    fn is_last_mark_from_earlier_era(&self) -> Result<bool> {
+    pub(super) fn is_last_mark_from_earlier_era(&self) -> Result<bool> {
         let gaps: Option<GenerationGaps> = self.instance_value(GAPS_ROW)?;
         Ok(gaps.is_some_and(|gaps| gaps.era != self.head().era.to_string()))
     }
 
     /// From what time a database that was rolled back lacks changes.
-    pub(super) fn lost_since(&self, anchored: i64) -> Result<Option<Seconds>> {
+    pub(super) fn lost_since(&self, anchor: DatabaseAnchor) -> Result<Option<Seconds>> {
+        // In the first two cases, other verifiers have used the database since the rollback.
+        if self.has_overlooked_restriction(anchor)? {
+            return self.remembered_loss_since();
+        }
         let gaps = self.gaps()?;
-        match gaps.start_of_gap_with(anchored) {
-            // Other verifiers have used the database since the rollback.
+        match gaps.start_of_gap_with(anchor.generation) {
             Some(start) => Ok(gaps.used_until.get(&start).copied()),
             None => self.last_used_at(),
         }
@@ -228,17 +153,17 @@ impl LoginStore<'_> {
     }
 
     /// After a rollback: leaps beyond all anchors, so that no other verifier raises the same alarm again.
-    pub(super) fn restart_marks(&self, anchored: i64, has_halted: bool) -> Result<()> {
+    pub(super) fn restart_marks(&self, anchored: i64, alarm: RollbackAlarm) -> Result<()> {
         let before = self.generation()?;
         self.leap_generation(anchored)?;
 
-        if has_halted {
+        if alarm.halts {
             // Once sign-ins have stopped, no other verifier has more to tell.
             self.supersede_earlier_copies()?;
         } else {
             let mut lost = self.gaps()?.skipped;
             lost.insert(0, GenerationGap(before, self.generation()?));
-            self.remember_loss(lost)?;
+            self.remember_loss(lost, alarm.lost_since)?;
         }
         self.forget_marks()
     }
@@ -266,58 +191,4 @@ impl LoginStore<'_> {
 
 pub(super) fn rollback_error() -> Error {
     Error::Broken("the database was rolled back to an earlier state".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster_members::VerifierDetails;
-    use crate::{DAY, MINUTE};
-
-    const END: Seconds = 20_000 * DAY;
-    const RUNNING: &str = "1.0.0";
-
-    #[test]
-    fn only_a_history_that_others_may_have_continued_suggests_a_rollback() {
-        // Each case has the other verifier's last state, this one's with its age at the end, this one's anchor,
-        // and four verdicts: soon and late after a clean start of the server, then soon and late after a recovery.
-        let never = [false; 4];
-        let [none, older, last] = [0, 1, 2];
-        #[rustfmt::skip]
-        let cases = [
-            ("orderly stop",           STOPPED, Some((STOPPED, 0)),      older, never),
-            ("switch to a spare",      STOPPED, Some((STOPPED, DAY)),    older, [false, false, true, true]),
-            ("new container",          STOPPED, None,                    last,  never),
-            ("new container, crash",   RUNNING, None,                    last,  never),
-            ("spare's mark is last",   RUNNING, Some((STOPPED, MINUTE)), last,  [false, false, true, true]),
-            ("new pod after a stop",   STOPPED, None,                    none,  [false, false, true, true]),
-            ("power cut",              RUNNING, Some((RUNNING, MINUTE)), older, never),
-            ("stopped before others",  RUNNING, Some((STOPPED, MINUTE)), older, [false, false, true, true]),
-            ("cold spare",             RUNNING, Some((STOPPED, DAY)),    older, [false, true, true, true]),
-            ("spare that was killed",  RUNNING, Some((RUNNING, DAY)),    older, [false, true, true, true]),
-            ("spare that never ran",   RUNNING, None,                    older, [false, true, true, true]),
-            ("new pod or new machine", RUNNING, None,                    none,  [false, true, true, true]),
-            ("machine that was wiped", RUNNING, Some((RUNNING, MINUTE)), none,  [false, true, true, true]),
-        ];
-
-        let details = VerifierDetails::default();
-        for (case, other, own, anchored, expected) in cases {
-            let mut heartbeats = vec![ClusterMember::new("other", other, &details, END)];
-            if let Some((release, age)) = own {
-                heartbeats.push(ClusterMember::new("own", release, &details, END - age));
-            }
-
-            let starts = [(false, MINUTE), (false, DAY), (true, MINUTE), (true, DAY)];
-            let verdicts = starts.map(|(has_recovered, delay)| {
-                let end = DatabaseHistoryEnd {
-                    heartbeats: heartbeats.clone(),
-                    generation: last,
-                    now: END + delay,
-                    has_recovered,
-                };
-                end.suggests_rollback("own", anchored)
-            });
-            assert_eq!(verdicts, expected, "{case}");
-        }
-    }
 }

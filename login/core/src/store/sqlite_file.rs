@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use base::sync::lock;
 use sql::SqliteDatabase;
 
 use super::columns::column;
@@ -90,11 +91,19 @@ impl LoginDatabase {
 
             let is_older = found == DatabaseStartupState::OlderCopy;
             let last_restriction = store.last_restriction()?;
-            let halts = is_older && state_dir.anchored_restriction() > last_restriction;
+            let halts = is_older && !state_dir.has_witnessed(last_restriction);
+            let last_used = store.last_used_at()?;
+            lock(&database.downtime).period = last_used.unwrap_or(now)..now;
             if is_older {
-                store.mark_rolled_back(settings, now, store.last_used_at()?, halts)?;
+                store.mark_rolled_back(settings, now, last_used, halts)?;
             }
-            store.raise_generation_above(state_dir.generation_floor())?;
+
+            // Without an anchor, only the time is beyond the generations of all other copies.
+            let is_unanchored = is_older && anchored.is_none();
+            store.raise_generation_above(match is_unanchored {
+                true => now * 1_000,
+                false => state_dir.generation_floor(),
+            })?;
             if halts || last_restriction == 0 {
                 store.supersede_earlier_copies()?;
             }

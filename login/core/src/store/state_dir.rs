@@ -193,6 +193,12 @@ impl LoginStateDir {
         read_anchor(&self.directory).map_or(0, |anchor| anchor.restriction)
     }
 
+    /// Whether the anchor on the disk shows that no restriction came after this one. An anchor that is behind it, or
+    /// missing, has not seen the database's history.
+    pub(super) fn has_witnessed(&self, last_restriction: i64) -> bool {
+        last_restriction > 0 && self.anchored_restriction() == last_restriction
+    }
+
     /// Writes the anchor anew, with the restriction that it had, and keeps it open.
     pub(super) fn create_anchor(&self, generation: i64) -> Result<()> {
         let restriction = self.anchored_restriction();

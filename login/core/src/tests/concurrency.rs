@@ -167,7 +167,6 @@ fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     );
     assert!(check(&other));
     assert!(fixture.login().account(&browser).unwrap().is_none());
-    assert_eq!(fixture.login().awaited_dtas().unwrap(), ["one"]);
     let browser = fixture.sign_in(&phone);
     assert!(!check(fixture.database()));
     assert!(fixture.login().account(&browser).unwrap().is_some());

@@ -30,6 +30,15 @@ fn request(fixture: &LoginFixture, nonce: u32, keyid: &str) -> LoggedDtaRequest 
 
 /// Returns how many of the requests are unknown.
 fn compare(fixture: &LoginFixture, name: &str, requests: Vec<LoggedDtaRequest>) -> u64 {
+    compare_at(fixture, "one", name, requests)
+}
+
+fn compare_at(
+    fixture: &LoginFixture,
+    dta: &str,
+    name: &str,
+    requests: Vec<LoggedDtaRequest>,
+) -> u64 {
     let before = fixture.login().log_cursor(name, OWN).unwrap().0;
     let after = DtaLogCursor {
         log: 0,
@@ -37,7 +46,7 @@ fn compare(fixture: &LoginFixture, name: &str, requests: Vec<LoggedDtaRequest>) 
         read_at: 0,
     };
     let stretch = DtaLogPage {
-        dta: "one",
+        dta,
         cursor: (name, before, after),
         is_gap: false,
         requests,
@@ -84,6 +93,33 @@ fn only_an_unnoted_request_under_the_instances_key_since_its_notes_began_is_unkn
         (1, 1)
     );
     assert_eq!(fixture.login().log_findings().unwrap().unknown[0].index, 4);
+}
+
+#[test]
+fn requests_at_two_d_tas_from_the_time_before_a_start_halt_the_sign_ins() {
+    let mut fixture = LoginFixture::on_sqlite();
+    fixture.settings.master.dtas.push("two".to_owned());
+    fixture.user("ann");
+    let snapshot_at = fixture.now.get();
+    (fixture.login().begin_recording_requests(&[OWN.to_owned()])).unwrap();
+    fixture.advance_clock(100);
+    let [first, second, third] = [1, 2, 3].map(|nonce| request(&fixture, nonce, OWN));
+    fixture.advance_clock(100);
+    fixture.restart().unwrap();
+    let halt_after = |dta, requests| {
+        compare_at(&fixture, dta, dta, requests);
+        fixture.login().halting_alarm().unwrap()
+    };
+
+    // Neither one D-TA nor a thief can stop a running service.
+    assert_eq!(halt_after("one", vec![first, second]), None);
+    assert_eq!(halt_after("two", vec![request(&fixture, 4, OWN)]), None);
+    let halt = halt_after("two", vec![third]).unwrap();
+    assert_eq!(halt.lost_since, Some(snapshot_at));
+
+    let unknown = fixture.login().log_findings().unwrap().unknown;
+    let may_be_own = Vec::from_iter(unknown.iter().map(|one| one.may_be_own));
+    assert_eq!(may_be_own, [true, true, false, true]);
 }
 
 #[test]

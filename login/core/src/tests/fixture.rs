@@ -514,6 +514,7 @@ impl LoginFixture {
             restrictions,
             &self.settings,
             now,
+            "one",
         );
         if restored.is_err() {
             self.postgres = before;
@@ -530,7 +531,7 @@ impl LoginFixture {
         };
         let (database, found) =
             LoginDatabase::open(place, &self.settings, 0, StateDirHistory::None, "two").unwrap();
-        assert_eq!(found, DatabaseStartupState::WithoutAnchor);
+        assert_eq!(found, DatabaseStartupState::Unchanged);
         (database, directory)
     }
 

@@ -271,22 +271,30 @@ fn a_cleaning_of_a_period_without_events_ends_every_device_that_may_have_been_us
 }
 
 #[test]
-fn a_cleaning_spares_no_device_of_a_backup_from_before_the_compromise() {
+fn a_cleaning_spares_no_device_of_a_backup_from_before_the_end_of_the_compromise() {
     let mut fixture = LoginFixture::new();
     fixture.enrol_user("ann", &[]);
-    let night = fixture.backup();
     let break_in = fixture.now.get() + HOUR;
+    fixture.advance_clock(2 * HOUR);
+    fixture.user("ben");
+    let night = fixture.backup();
     fixture.advance_clock(2 * HOUR);
     fixture.restore(&night, crate::BackupTrust::Macs).unwrap();
     fixture.restart().unwrap();
 
     let restored_at = fixture.now.get();
-    let count = |from| {
+    let count = |(from, to)| {
         fixture
             .login()
-            .clean_up_compromise(from, restored_at, true)
+            .clean_up_compromise(from, to, true)
             .unwrap()
             .len()
     };
-    assert_eq!([break_in, restored_at].map(count), [1, 0]);
+    let periods = [
+        (break_in, break_in),
+        (break_in, restored_at),
+        (restored_at - HOUR, restored_at),
+        (restored_at, restored_at),
+    ];
+    assert_eq!(periods.map(count), [0, 1, 1, 0]);
 }

@@ -8,8 +8,8 @@ use crate::cluster_members::VerifierDetails;
 use crate::settings::RegisteredApp;
 use crate::users::UserUpdate;
 use crate::{
-    BackupTrust, DatabaseStartupState, DeviceEndReason, LoginContext, LoginDatabase, LoginRefusal,
-    NewerRestrictions, RevocationListExtent,
+    BackupTrust, DatabaseStartupState, DeviceEndReason, LoginContext, LoginDatabase, LoginEvent,
+    LoginRefusal, NewerRestrictions, RevocationListExtent,
 };
 
 /// Something that happens to a user in the group `admins`.
@@ -83,7 +83,10 @@ fn roll_back(fixture: &LoginFixture, dump: &[u8]) {
 fn halts(fixture: &LoginFixture) -> Option<bool> {
     let alarm = fixture.login().statistics().unwrap().rollback;
     let halts = alarm.map(|alarm| alarm.halts);
-    assert_eq!(fixture.login().is_halted().unwrap(), halts == Some(true));
+    assert_eq!(
+        fixture.login().halting_alarm().unwrap().is_some(),
+        halts == Some(true)
+    );
     halts
 }
 
@@ -115,11 +118,20 @@ fn a_rollback_halts_the_sign_ins_only_if_it_has_lost_a_restriction() {
         let phone = fixture.enrol_user("ann", &["admins"]);
         DISABLE(&fixture, &fixture.enrol_user("earlier", &[]));
         let old = fixture.dump();
+        fixture.advance_clock(1);
         change(&fixture, &phone);
+        let starts_backup = LoginEvent::kinds_of_staff_restriction().iter().any(|kind| {
+            let now = fixture.now.get();
+            fixture.count_rows(&format!("event WHERE what = '{kind}' AND at = {now}")) > 0
+        });
+        let is_routine = ["block at a D-TA", "lock", "replace"].contains(&case);
+        assert_eq!(starts_backup, !is_routine, "{case}");
 
         roll_back(&fixture, &old);
         assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::OlderCopy);
         assert_eq!(halts(&fixture), Some(expected), "{case}");
+        let awaited = fixture.login().awaited_dtas().unwrap();
+        assert_eq!(awaited.len(), usize::from(expected), "{case}");
         fixture.restart().unwrap();
         assert_eq!(halts(&fixture), Some(expected), "{case}");
         acknowledge(&fixture);
@@ -160,38 +172,64 @@ fn on_postgres_any_verifier_that_knows_of_a_lost_restriction_halts_all() {
         fixture.load_dump(&old);
         assert!(check(&fixture, &other));
         let at_other = || LoginContext::new(&other, &fixture.settings, "").unwrap();
-        assert_eq!(at_other().is_halted().unwrap(), has_looked);
+        assert_eq!(at_other().halting_alarm().unwrap().is_some(), has_looked);
 
-        // The verifier that made the restriction has the last word.
+        // The verifier that made the restriction has the last word, and the halt reaches back to the loss.
+        let lost_since = at_other()
+            .statistics()
+            .unwrap()
+            .rollback
+            .unwrap()
+            .lost_since;
+        if !has_looked {
+            let alarm = at_other().statistics().unwrap().rollback.unwrap();
+            at_other().acknowledge_rollback(alarm).unwrap();
+        }
         assert_eq!(check(&fixture, fixture.database()), !has_looked);
-        assert!(at_other().is_halted().unwrap());
+        let halt = at_other().halting_alarm().unwrap().unwrap();
+        assert_eq!(halt.lost_since, lost_since);
         acknowledge(&fixture);
-        assert!(!check(&fixture, &other) && !at_other().is_halted().unwrap());
+        assert!(!check(&fixture, &other) && at_other().halting_alarm().unwrap().is_none());
     }
 }
 
 #[test]
-fn on_postgres_a_verifier_halts_if_it_cannot_know_what_another_has_done() {
-    for (numbers_restrictions, was_down, expected) in [
-        (true, false, false),
-        (true, true, true),
-        (false, false, true),
-    ] {
-        let mut fixture = LoginFixture::on_postgres();
-        let details = VerifierDetails {
-            numbers_restrictions,
-            ..VerifierDetails::default()
-        };
-        (fixture.login().record_heartbeat("two", "1.0.0", &details)).unwrap();
-        let old = fixture.dump();
-        check(&fixture, fixture.database());
+fn on_postgres_an_operator_ends_the_wait_for_a_witness_and_with_it_the_sessions() {
+    let mut fixture = LoginFixture::on_postgres();
+    let browser = fixture.sign_in(&fixture.enrol_user("ann", &[]));
+    let details = VerifierDetails::default();
+    (fixture.login().record_heartbeat("two", "1.0.0", &details)).unwrap();
+    fixture.execute_sql("UPDATE meta SET era = DEFAULT");
+    fixture.store = None;
+    fs::remove_file(fixture.path("login.anchor")).unwrap();
 
-        fixture.load_dump(&old);
-        if was_down {
-            fixture.restart().unwrap();
-        }
-        check(&fixture, fixture.database());
-        assert_eq!(halts(&fixture), Some(expected), "{details:?} {was_down}");
+    for _ in 0..2 {
+        assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
+        assert_eq!(halts(&fixture), Some(true));
+    }
+    assert!(fixture.login().account(&browser).unwrap().is_some());
+    acknowledge(&fixture);
+    assert_eq!(halts(&fixture), None);
+    assert!(fixture.login().account(&browser).unwrap().is_none());
+}
+
+#[test]
+fn an_alarm_that_an_earlier_release_has_stored_stays_as_it_was() {
+    for (stored, expected) in [
+        (r#"{"detected_at":2,"lost_since":null}"#, false),
+        (r#"{"detected_at":2,"lost_since":1,"halts":true}"#, true),
+    ] {
+        let mut fixture = LoginFixture::new();
+        let alarm: serde_json::Value = stored.parse().unwrap();
+        (fixture
+            .login()
+            .store
+            .put_instance_value("rollback alarm", &alarm))
+        .unwrap();
+        fixture.restart().unwrap();
+        assert_eq!(halts(&fixture), Some(expected));
+        acknowledge(&fixture);
+        assert_eq!(halts(&fixture), None);
     }
 }
 
@@ -362,7 +400,7 @@ fn a_copy_from_before_a_restore_halts_the_sign_ins() {
 }
 
 #[test]
-fn a_restore_halts_if_only_the_anchor_knows_of_a_later_restriction() {
+fn a_restore_halts_unless_the_anchor_shows_that_it_has_every_restriction() {
     use NewerRestrictions::{Discard, Keep};
     for (case, change, restrictions, expected) in [
         ("gone", DISABLE, Keep, true),
@@ -370,6 +408,8 @@ fn a_restore_halts_if_only_the_anchor_knows_of_a_later_restriction() {
         ("older", DISABLE, Keep, true),
         ("gone", DISABLE, Discard, false),
         ("gone", GO_ON, Keep, false),
+        ("gone with the anchor", GO_ON, Keep, true),
+        ("begun anew", GO_ON, Keep, true),
     ] {
         let mut fixture = LoginFixture::on_sqlite();
         let phone = fixture.enrol_user("ann", &["admins"]);
@@ -380,6 +420,17 @@ fn a_restore_halts_if_only_the_anchor_knows_of_a_later_restriction() {
         fixture.store = None;
         match case {
             "gone" => fs::remove_file(fixture.path("login.db")).unwrap(),
+            "gone with the anchor" | "begun anew" => {
+                for file in ["login.db", "login.anchor"] {
+                    fs::remove_file(fixture.path(file)).unwrap();
+                }
+                if case == "begun anew" {
+                    LoginDatabase::create_empty(fixture.database_location(), &fixture.settings)
+                        .unwrap();
+                    fixture.restart().unwrap();
+                    DISABLE(&fixture, &fixture.enrol_user("ben", &[]));
+                }
+            }
             "older" => fixture.load_dump(&night),
             _ => fixture.load_dump(b"no database"),
         }

@@ -29,6 +29,7 @@ mod inviting;
 mod key_moves;
 mod lists;
 mod logouts;
+mod lost_commits;
 mod lost_restrictions;
 mod model;
 mod name_validation;

@@ -74,8 +74,10 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
         assert_eq!(fixture.restart().unwrap(), DatabaseStartupState::Unchanged);
         let alarm = fixture.login().statistics().unwrap().rollback;
         assert_eq!(alarm.is_some(), way != "command", "{way}");
+        // The anchor shows that no revocation was lost, so a D-TA that is sealed is no outage.
+        let awaited = if way == "command" { &["one"][..] } else { &[] };
         for (listing, awaited) in [
-            (RevocationListExtent::Partial, &["one"][..]),
+            (RevocationListExtent::Partial, awaited),
             (RevocationListExtent::Complete(crate::Seconds::MAX), &[]),
         ] {
             fixture
@@ -148,6 +150,7 @@ fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
         crate::NewerRestrictions::Keep,
         &fixture.settings,
         0,
+        "one",
     );
     assert_eq!(restored.unwrap().users, 0);
 

@@ -27,8 +27,8 @@ use super::state::{now, own_name};
 pub const SEEN_DIR: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP_MARKER: &str = "database-made";
-const OLDER_COPY: &str = "the database is a backup or an older copy, or may be one: its invitations and sessions were ended, and the \
-    verifier is waiting for every D-TA's revocations. `dta status` shows the alarm, and what to check";
+const OLDER_COPY: &str = "the database is a backup or an older copy, or may be one: its invitations and sessions were ended. \
+    `dta status` shows the alarm, and what to check";
 
 /// Whether a verifier writes an entry of this name to `state_dir`.
 pub fn is_state_entry(name: &str) -> bool {
@@ -36,10 +36,7 @@ pub fn is_state_entry(name: &str) -> bool {
 }
 
 /// `path` is that of `verifier.toml`.
-pub(super) fn open(
-    loaded: &LoadedVerifierConfig,
-    path: &Path,
-) -> Result<(LoginDatabase, DatabaseStartupState)> {
+pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
     let directory = &loaded.config.state_dir;
     server_support::file_ownership::refuse_root_in(directory)?;
     loaded.config.ensure_secrets_private()?;
@@ -69,17 +66,13 @@ pub(super) fn open(
         DatabaseStartupState::Created => tracing::warn!(
             "created a new database without users; if this login service had users, see `dta restore`"
         ),
-        DatabaseStartupState::WithoutAnchor => tracing::warn!(
-            "`state_dir` has no anchor file. The database was not loaded from a dump, but this verifier cannot \
-             detect every rollback to an older snapshot or base backup of the server"
-        ),
         DatabaseStartupState::Version1 => tracing::warn!(
             "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
         ),
         DatabaseStartupState::OlderCopy => warn_of_older_copy(),
     }
 
-    Ok((database, found))
+    Ok(database)
 }
 
 /// Takes the place of this machine's last verifier. Refuses to run beside another one that is too old.
@@ -298,26 +291,34 @@ fn restore_in(
     restrictions: NewerRestrictions,
 ) -> Result<LoginRestoreReport> {
     let settings = &loaded.settings;
-    LoginDatabase::restore(location, backup, trust, restrictions, settings, now()).map_err(
-        |error| {
-            // The store calls every file login.db.
-            let why = match error {
-                Error::Unusable { .. }
-                | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
-                    return add_remedy(error);
-                }
-                Error::Database(cause) => cause.to_string(),
-                Error::Forged(part) => format!("{part} failed its integrity check"),
-                other => other.to_string(),
-            };
-
-            base::Error::new(
-                ExitKind::Refused,
-                format!("cannot restore {}: {why}", backup.display()),
-            )
-            .remedy_is("pass a complete, unmodified file that `dta backup` wrote")
-        },
+    let name = own_name(loaded);
+    LoginDatabase::restore(
+        location,
+        backup,
+        trust,
+        restrictions,
+        settings,
+        now(),
+        &name,
     )
+    .map_err(|error| {
+        // The store calls every file login.db.
+        let why = match error {
+            Error::Unusable { .. }
+            | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
+                return add_remedy(error);
+            }
+            Error::Database(cause) => cause.to_string(),
+            Error::Forged(part) => format!("{part} failed its integrity check"),
+            other => other.to_string(),
+        };
+
+        base::Error::new(
+            ExitKind::Refused,
+            format!("cannot restore {}: {why}", backup.display()),
+        )
+        .remedy_is("pass a complete, unmodified file that `dta backup` wrote")
+    })
 }
 
 fn state_dir_history(directory: &Path, path: &Path) -> StateDirHistory {

@@ -26,8 +26,6 @@ use super::{database, status_text};
 )]
 pub enum VerifierCondition {
     RolledBack(RollbackAlarm),
-    /// The only verifier has started without an anchor.
-    NoAnchor,
     /// No file says that this `state_dir` has had a database.
     SetUpNotMarked {
         marker: PathBuf,
@@ -86,13 +84,6 @@ impl VerifierCondition {
                 Fail,
                 status_text::rollback_alarm(alarm),
                 status_text::CHECK_LOST_CHANGES,
-            ),
-            Self::NoAnchor => DegradedReport::new(
-                kind,
-                Warn,
-                "the only verifier has started with an empty state directory, so it can miss a rollback of the database \
-                 that happens while it is replaced",
-                "keep `state_dir` on a persistent volume and restart the verifier, or run a second verifier",
             ),
             Self::SetUpNotMarked { marker, state_dir } => DegradedReport::new(
                 kind,
@@ -282,17 +273,10 @@ impl VerifierContext {
         let (verifier, config) = (&self.verifier, &self.loaded.config);
         let mut found = Vec::new();
 
-        match &status.cluster {
-            // Another verifier that keeps running is a witness of the database's history.
-            Some(cluster) if verifier.started_without_anchor && cluster.verifiers.len() < 2 => {
-                found.push(VerifierCondition::NoAnchor);
-            }
-            // The rows in PostgreSQL outlive the state directory, so there the marker protects little.
-            Some(_) => {}
-            None => found.extend(database::missing_marker(
-                &config.state_dir,
-                verifier.file.path(),
-            )),
+        // The rows in PostgreSQL outlive the state directory, so there the marker protects little.
+        if status.cluster.is_none() {
+            let path = verifier.file.path();
+            found.extend(database::missing_marker(&config.state_dir, path));
         }
 
         if let Some(reason) = lock(&verifier.cluster_state).save_failure.clone() {

@@ -186,11 +186,8 @@ impl VerifierStatus {
             Some(NotServingReason::SigningKey) => {
                 Some(HealthCheck::fail(topic, OTHER_KEY, OTHER_KEY_REMEDY))
             }
-            Some(NotServingReason::RolledBack) => Some(HealthCheck::fail(
-                topic,
-                "nobody can sign in, because the database was rolled back",
-                "repeat the lost changes, and run `dta login acknowledge`",
-            )),
+            // The alarm is among the degraded conditions, with its time.
+            Some(NotServingReason::RolledBack) => None,
             Some(NotServingReason::RevocationsUnknown) => waiting_for.is_empty().then(|| {
                 HealthCheck::fail(
                     topic,

@@ -17,9 +17,7 @@ use login::cluster_members::ClusterMember;
 use login::devices::LoginStoreStatistics;
 use login::ids::{DatabaseEra, PageEpoch, UserId};
 use login::settings::LoginSettings;
-use login::{
-    DatabaseStartupState, LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds,
-};
+use login::{LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::BackupFolderMetrics;
@@ -34,7 +32,6 @@ use tokio::time::timeout;
 
 use super::cluster_sync::{ClusterSyncState, ClusterSyncTrigger};
 use super::config::{Config, LoadedVerifierConfig};
-use super::database;
 use super::dta_health::DtaHealthSummary;
 use super::dta_logs::{DtaLogsStatus, UncheckedDtaLog};
 use super::enrolment_outage::EnrolmentProbes;
@@ -42,6 +39,7 @@ use super::health::NotServingReason;
 use super::permits_and_shares::PermitOutage;
 use super::revocations::RevocationSyncState;
 use super::shared_address::SharedAddressDetector;
+use super::{database, status_text};
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
 /// that hangs leaves room for the logins that need none.
@@ -61,7 +59,6 @@ pub(super) struct VerifierServer {
     pub(super) cluster_state: Mutex<ClusterSyncState>,
     /// Held while changes are enforced. It is taken before `cluster_state`.
     pub(super) enforcing: Mutex<()>,
-    pub(super) started_without_anchor: bool,
     /// `sms_command` has failed, and neither a success nor a reload has followed.
     pub(super) sms_failed: AtomicBool,
     pub(super) mail_health: Mutex<super::mail_health::MailHealth>,
@@ -180,7 +177,7 @@ impl VerifierServer {
     pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
         let (file, config) = ServerConfigFile::<Config>::open(path)?;
         let loaded = LoadedVerifierConfig::new(config)?;
-        let (database, found) = database::open(&loaded, file.path())?;
+        let database = database::open(&loaded, file.path())?;
         let name = own_name(&loaded);
         database::join_cluster(&database, &loaded, &name)?;
 
@@ -199,7 +196,6 @@ impl VerifierServer {
             current: Mutex::new((Arc::new(loaded), settings)),
             cluster_state: Mutex::new(ClusterSyncState::new(apps)),
             enforcing: Mutex::default(),
-            started_without_anchor: found == DatabaseStartupState::WithoutAnchor,
             sms_failed: AtomicBool::default(),
             mail_health: Mutex::default(),
             polled_at: Mutex::new(Instant::now()),
@@ -369,7 +365,8 @@ impl VerifierContext {
         self.with_login(|login| {
             let is_informed =
                 self.revocation_sync.era == login.era() && self.revocation_sync.knows_revocations();
-            match is_informed && !self.verifier.has_wrong_key() && !login.is_halted()? {
+            match is_informed && !self.verifier.has_wrong_key() && login.halting_alarm()?.is_none()
+            {
                 true => work(login),
                 false => Err(LoginRefusal::Unavailable.into()),
             }
@@ -517,7 +514,12 @@ impl VerifierContext {
                 verifier.enter_era(login.era());
             }
             *lock(&verifier.epoch) = login.epoch();
-            (verifier.is_halted).store(login.is_halted()?, Ordering::Relaxed);
+            let halt = login.halting_alarm()?;
+            let was_halted = verifier.is_halted.swap(halt.is_some(), Ordering::Relaxed);
+            if let Some(alarm) = halt.filter(|_| !was_halted) {
+                let remedy = status_text::CHECK_LOST_CHANGES;
+                tracing::error!(remedy, "{}", status_text::rollback_alarm(&alarm));
+            }
             work(&login)
         };
 

@@ -55,37 +55,39 @@ pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
     let keys = String::from_iter(keys.into_iter().flat_map(|keyid| [" ", keyid]));
     let count = Some(findings.unacknowledged()).filter(|count| *count > 0)?;
     let requests = if count == 1 { "request" } else { "requests" };
+    let doubt = match findings.unknown.iter().all(|one| one.may_be_own) {
+        true => ", unless a rollback has made the login service forget its own",
+        false => "",
+    };
     Some(format!(
-        "somebody else has used the login service's signing key{keys} for {count} {requests}"
+        "somebody else has used the login service's signing key{keys} for {count} {requests}{doubt}"
     ))
 }
 
 /// The remedy for [`rollback_alarm`].
-pub const CHECK_LOST_CHANGES: &str = "repeat what was done since then: disable or remove users who have left, take away groups \
-    (above all the administrators'), revoke devices that were replaced or locked, and check `dta app list`. Find out who has \
-    put the database back. Then run `dta login acknowledge`";
+pub const CHECK_LOST_CHANGES: &str = "start any other verifier that was running, since it may show that nobody's access was taken \
+    away. Otherwise repeat what was done since then: disable or remove users who have left, take away groups (above all the \
+    administrators'), change email addresses, revoke devices that were lost, replaced or locked, and check `dta app list`. \
+    Then run `dta login acknowledge`";
 
 pub fn rollback_alarm(alarm: &RollbackAlarm) -> String {
-    let noticed = format_time(alarm.detected_at);
-    let loss = alarm.describe_loss();
-    match alarm.halts {
-        true => format!(
-            "the database was rolled back (noticed at {noticed}): {loss}. They may have taken somebody's access away, \
-             so nobody can sign in"
-        ),
-        false => {
-            format!("the database was rolled back, or may have been (noticed at {noticed}): {loss}")
-        }
-    }
+    let effect = match alarm.halts {
+        true => ". They may have taken somebody's access away, so nobody can sign in",
+        false => "",
+    };
+    format!(
+        "the database was rolled back, or may have been (noticed at {}): {}{effect}",
+        format_time(alarm.detected_at),
+        alarm.describe_loss()
+    )
 }
 
-/// What a clean-up of the time since `from` cannot see, if the database was put back in that time.
+/// Why a clean-up of the time since `from` may revoke every device, if the database was put back in that time.
 pub fn lost_events_warning(status: &VerifierStatus, from: Seconds) -> Option<String> {
     let restored_at = status.counts.restored_at.filter(|at| *at >= from)?;
     Some(format!(
         "the database was restored at {}, and does not show which devices were used between its backup and then. \
-         If that backup is older than the compromise, every device counts as used. Otherwise find the missing ones \
-         in your applications' logs or your SIEM, and run `dta user revoke`",
+         If that backup is older than the end of the compromise, every device counts as used",
         format_time(restored_at)
     ))
 }
