@@ -231,10 +231,10 @@ fn with_words<S: Serializer>(lines: &[ReviewLine], serializer: S) -> Result<S::O
 fn expand_label(label: &str) -> &str {
     match label.trim() {
         "until" => "Answer before",
-        "plan" | "sha256" => {
+        "plan" | holder::plan_approval::PLAN_FINGERPRINT => {
             "The plan's fingerprint. Compare it by telephone with the other holders or approvers."
         }
-        "succeeds" => "The fingerprint of the manifest that this plan replaces.",
+        "succeeds" => "It replaces the manifest",
         "manifest" => "The manifest's fingerprint.",
         "next" => "The next manifest's fingerprint.",
         "split" => "The split proposal's fingerprint.",

@@ -145,8 +145,7 @@ fn sign(
     println!();
     print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
-    println!("Read out the fingerprint; it must be the same for every approver.");
-    fingerprint::print_hash("sha256", hash.as_bytes());
+    println!("Its fingerprint, shown above, must be the same for every approver.");
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use base::Result;
 use crate::{admin, change, drill, holder, init, recover, rehearse, restore};
 
 pub use answer::{AnswerArgs, run_answer};
+pub use plan::print_plan_draft;
 
 /// `dta ceremony ...`
 #[derive(Debug, clap::Subcommand)]

@@ -237,6 +237,13 @@ pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
     Ok(())
 }
 
+/// Shows the people of a plan that is not final, so that its fingerprint would be of no use.
+pub fn print_plan_draft(plan: &CeremonyPlan) -> Result {
+    print_notices(&[plan.notices(), plugin_notices(plan)?].concat());
+    screens::print(&holder::plan_approval::people_and_token(plan));
+    Ok(())
+}
+
 /// Has each holder's plugin encrypt a test text. A missing plugin is only a notice, because reviewers check on their
 /// own machines, and a remote holder needs none here.
 fn plugin_notices(plan: &CeremonyPlan) -> Result<Vec<String>> {

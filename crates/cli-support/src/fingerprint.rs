@@ -4,6 +4,8 @@ pub use operator_protocol::fingerprint::*;
 
 use crate::terminal_io;
 
+/// What 80 columns leave beside 64 hex digits.
+const MAX_LABEL_LEN: usize = 15;
 /// A script's placeholder for a value known only during the ceremony.
 pub const BLANK: &str = "................";
 
@@ -25,6 +27,12 @@ pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
         );
     }
 
+    // A label that does not fit beside the digits gets a line of its own.
+    let mut label = label;
+    if label.len() > MAX_LABEL_LEN {
+        lines.push(label.to_owned());
+        label = " ";
+    }
     lines.push(format!("{label} {}", hex::encode(hash)));
     let indent = " ".repeat(label.len());
     lines.extend(

@@ -15,6 +15,8 @@ use quorum::{SetKind, Timestamp};
 use crate::key_fingerprint::ClaimedKeyOwner;
 use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
 
+/// The label of the one hash on a plan's screen that people read out.
+pub const PLAN_FINGERPRINT: &str = "The plan's fingerprint:";
 /// Indents a person's keys and fingerprint below the name.
 const KEY_LABEL: &str = "      ";
 
@@ -153,9 +155,9 @@ fn unlisted_note(plan: &impl Approvable, signer: &HolderPublicKeys) -> Vec<Revie
     )]
 }
 
-/// The people of a plan with their fingerprints, its token and its hash.
+/// The people of a plan with their fingerprints, and its token.
 #[must_use]
-pub fn summary(plan: &CeremonyPlan) -> Vec<ReviewLine> {
+pub fn people_and_token(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     let mut lines = Vec::new();
     for (kind, set) in plan.sets() {
         lines.push(ReviewLine::text(match kind {
@@ -174,15 +176,22 @@ pub fn summary(plan: &CeremonyPlan) -> Vec<ReviewLine> {
     lines.extend(approver_lines(plan.approval()));
 
     lines.push(token_line(&plan.token));
+    lines
+}
+
+/// The people of a plan, what it replaces, and its fingerprint.
+#[must_use]
+pub fn summary(plan: &CeremonyPlan) -> Vec<ReviewLine> {
+    let mut lines = people_and_token(plan);
     lines.extend(
         plan.succeeds
-            .map(|before| ReviewLine::hash("succeeds", before.as_bytes())),
+            .map(|before| ReviewLine::entry("succeeds ", before)),
     );
     lines.extend(
         plan.follows
             .map(|before| ReviewLine::text(format!("follows admin set {before}"))),
     );
-    lines.push(ReviewLine::hash("sha256", plan.hash.as_bytes()));
+    lines.push(ReviewLine::hash(PLAN_FINGERPRINT, plan.hash.as_bytes()));
     lines
 }
 
@@ -199,8 +208,8 @@ pub fn hsm_summary(plan: &HsmChangePlan) -> Vec<ReviewLine> {
     ];
     lines.extend(approver_lines(plan.approval()));
 
-    lines.push(ReviewLine::hash("succeeds", plan.succeeds.as_bytes()));
-    lines.push(ReviewLine::hash("sha256", plan.hash.as_bytes()));
+    lines.push(ReviewLine::entry("succeeds ", plan.succeeds));
+    lines.push(ReviewLine::hash(PLAN_FINGERPRINT, plan.hash.as_bytes()));
     lines
 }
 
@@ -262,7 +271,6 @@ fn people_lines(people: impl Iterator<Item = ClaimedKeyOwner>) -> impl Iterator<
     let lines = |(person, number): (ClaimedKeyOwner, u8)| {
         [
             ReviewLine::entry(review_lines::list_label(number), &person.name),
-            ReviewLine::entry(KEY_LABEL, person.sign_key),
             ReviewLine::entry(KEY_LABEL, person.fingerprint()),
         ]
     };

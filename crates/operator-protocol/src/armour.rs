@@ -323,8 +323,8 @@ impl ArmourError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::OtherKind { .. } => {
-                "pass a request file to `dta answer`. Pass a holder's answer file to `dta session submit`, or to \
-                 the ceremony's `--submit` flag"
+                "pass a request file to `dta answer`. Put a holder's answer file beside its request, and repeat the \
+                 command that wrote the request, such as `dta unlock --remote-holders`"
             }
             Self::SeveralBlocks => "put each block in a separate file",
             Self::NotText(NotPlainText::Document(_)) => {

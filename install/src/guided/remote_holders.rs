@@ -25,7 +25,6 @@ use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
 use super::plan::CeremonyPlanner;
-use crate::steps::{DtaSubprocess, private_copy};
 use crate::unlock::{ScriptedHolderKey, find_share_file};
 
 /// The files of the temporary holder.
@@ -176,15 +175,12 @@ fn agree_to_plan(planner: &CeremonyPlanner<'_>) -> Result<CeremonyPlan> {
     }
 
     terminal_io::mirror_until_prompt(!planner.yes);
-    let copy = private_copy(&file.text)?;
-    DtaSubprocess::new("ceremony check")?
-        .arg(copy.path())
-        .run()?;
+    ceremony::command::print_plan_draft(&plan)?;
     if plan.succeeds.is_none() {
         print_wrapped(
             "",
             "A temporary holder initialises the D-TA. These people then get a plan with which they take it over, and \
-             it refuses customers until they have. So do not send them the plan above.",
+             it refuses customers until they have.",
         );
     }
     let declined =

@@ -698,18 +698,21 @@ impl<'a> DtaRestore<'a> {
             "\nThe D-TA {} is restored and unlocked.",
             self.instance.name
         ));
-        print_what_to_keep(self.instance, InstanceKind::Dta);
+        // Only a recovery, with its new HSM and new shares, changes what must be kept off-site.
+        if log_start == RestoredLogStart::Recovery {
+            print_what_to_keep(self.instance, InstanceKind::Dta);
+        }
         steps::print_remaining_steps(self.instance);
 
         // Without the old log, nothing here shows whether the holders have seen a later manifest.
         if log_start == RestoredLogStart::Restore
             || log_start == RestoredLogStart::Continued && self.flags.accept_older
         {
-            let next = format!(
+            let note = format!(
                 "if a reshare or a change of HSMs took place after this backup, holders who have answered a request \
                  since then {MOVE_CHECKPOINT_FILES}."
             );
-            print_wrapped("Next: ", &next);
+            print_wrapped("note: ", &note);
         }
 
         match log_start {
@@ -719,10 +722,11 @@ impl<'a> DtaRestore<'a> {
         }
 
         let next = format!(
-            "tell the customers and auditors that there is a new log, from the backup with the SHA-256 {}. Customers \
-             refuse this D-TA until they run `dta login accept-log` or `dta request accept-log`.",
+            "customers refuse this D-TA until they run `dta login accept-log` or `dta request accept-log`. Tell them \
+             and the auditors that there is a new log, from the backup with the SHA-256 {}.",
             self.restore.configuration.backup
         );
+        terminal_io::print_line("");
         print_wrapped("Next: ", &next);
         Ok(())
     }

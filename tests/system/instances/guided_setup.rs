@@ -660,7 +660,7 @@ fn init_at_a_terminal_moves_its_steps_to_a_log_and_keeps_warnings_and_fingerprin
 
     let (plan, turn) = screen.split_once("It is ann's turn").unwrap();
     assert!(
-        plan.contains("TRIAL: ") && plan.contains("\nsha256 "),
+        plan.contains("TRIAL: ") && plan.contains("\nThe plan's fingerprint:"),
         "{plan}"
     );
     for note in [

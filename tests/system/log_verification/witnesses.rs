@@ -109,7 +109,15 @@ fn cosigns_through_a_restart_and_a_new_shard_and_refuses_a_fork(
         follow(dta, &flags("four")).failed(4),
         "has cosigned another log",
     );
-    follow(dta, "--dir one --accept-new-log").ok();
+
+    // The guide's command names the files of the package's job.
+    let guide = include_str!("../../../docs/guide/dta/audit.md");
+    let (_, command) = guide
+        .split_once("-- dta audit follow --url https://east.example")
+        .unwrap();
+    let flags = command.split_once("```").unwrap().0.replace("\\\n", "");
+    let flags = flags.replace("--vkey /etc/dta/east/authority.vkey", "");
+    follow(dta, flags.replace("/var/lib/dta-follow/east", "one").trim()).ok();
     follow(dta, "--dir one").ok();
 }
 

@@ -40,7 +40,10 @@ fn begin(world: &TestDeployment, people: &str) -> (DeployedMachine, String) {
         "{INIT} --remote-holders --public-authority localhost:{} --softhsm --self-signed {people}",
         free_port()
     );
-    east.sh(&init).failed(WAITING);
+    let first = east.sh(&init);
+    // The draft is not the plan that people will compare.
+    assert!(!first.stdout.contains("fingerprint:"), "{first:?}");
+    first.failed(WAITING);
     east.start();
     (east, init)
 }
@@ -136,6 +139,22 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
     let page = &mut NativePageDriver::default();
 
     assert_eq!(awaited(&east, &init), "approvers [xena,yves]");
+
+    // The operator gets one labelled fingerprint, and no second list of the people.
+    let screen = east.sh(INIT).stdout;
+    let plan = fs::read_to_string(east.root.join(PLAN)).unwrap();
+    assert_output_contains(
+        &screen,
+        &format!("The plan's fingerprint: {}", base::sha256(plan.as_bytes())),
+    );
+    assert!(
+        !screen.contains("succeeds") && !screen.contains("recovery quorum"),
+        "{screen}"
+    );
+    assert!(
+        plan.contains("dta ceremony approve") && !plan.contains("dta ceremony run"),
+        "{plan}"
+    );
     let approve = |who: &str| {
         east.sh(&format!(
             "dta ceremony approve {PLAN} --holder-key ../home/{who}.holder --passphrase-file ../pass"
@@ -159,7 +178,7 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         let shown = task.read(page).unwrap().text;
         assert_output_contains(&shown, "FIRST CEREMONY");
         assert_output_contains(&shown, "yours only when it has a customer");
-        for noise in ["NOT NEW", "JOINS", "LEAVES", "Write down"] {
+        for noise in ["NOT NEW", "JOINS", "LEAVES", "Write down", "no record"] {
             assert!(!shown.contains(noise), "{noise}: {shown}");
         }
         let saved = task.answer(page).unwrap();
@@ -294,7 +313,10 @@ fn holders_with_only_the_page_take_a_new_d_ta_over_and_unlock_its_restore() {
         );
     ben.end().ok();
 
-    assert_output_contains(east.sh(&restore).ok(), "is restored and unlocked");
+    let restored = east.sh(&restore).ok();
+    let (_, ending) = restored.split_once("is restored and unlocked").unwrap();
+    assert_eq!(ending.matches("Next: ").count(), 1, "{ending}");
+    assert_output_contains(ending, "Next: customers refuse this D-TA until");
     east.sh("dta customer show acme; test ! -e east-unlock-request.txt")
         .ok();
 

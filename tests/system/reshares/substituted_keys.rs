@@ -365,8 +365,9 @@ fn follow_the_advisory(dta: &Dta, drill: &str) -> Vec<String> {
 
     let mut compared = 0;
     let mut false_keys = BTreeSet::new();
-    for [numbered, sign_key, words] in lines.array_windows() {
-        if sign_key.trim().parse::<quorum::HolderKey>().is_err() {
+    for [numbered, words] in lines.array_windows() {
+        let first = numbered.split_whitespace().next().unwrap_or_default();
+        if !numbered.starts_with(' ') || first.parse::<u8>().is_err() {
             continue;
         }
         let name = numbered.split_whitespace().last().unwrap();

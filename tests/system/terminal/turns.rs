@@ -162,7 +162,7 @@ impl TurnsFixture {
                 "east: 2 of 2 holders unlock",
                 "encrypted to its holder's key",
                 "age1",
-                "sha256",
+                "The plan's fingerprint:",
             ],
         });
         // An approval that exists is refused before the question.

@@ -4,6 +4,7 @@ use base::plural::pluralise;
 use operator_protocol::fingerprint;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::session::{SessionPurpose, log_restored_at};
+use operator_protocol::temporary_holder;
 
 use super::checkpoint_file::ManifestComparison;
 use super::verify::ChainEvidence;
@@ -139,7 +140,11 @@ impl VerifiedSession<'_> {
 
         // A holder who has only taken a share has no checkpoint yet, but a record of the manifest that came with it.
         let seen = self.incoming.checkpoint_file;
+        let is_handover = session.purpose == SessionPurpose::Reshare
+            && temporary_holder::is_in(self.chain().current());
         match self.comparison {
+            // Nobody can have answered a D-TA before its first ceremony.
+            ManifestComparison::First if is_handover => {}
             ManifestComparison::First => match seen.dealt_under(session.set_id).next() {
                 None => notes.push(NO_CHECKPOINT_WARNING.to_owned()),
                 Some(dealt) if dealt == session.manifest_hash => {}

@@ -5,7 +5,7 @@ use base::{Error, Result};
 use cli_support::output::{self, AwaitedParty, is_json, print_json};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
 use holder::keys::sharefile::file_name_mark;
-use holder::plan_approval::summary;
+use holder::plan_approval::{PLAN_FINGERPRINT, summary};
 use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::HolderSetChange;
@@ -32,6 +32,12 @@ pub(super) fn describe_changes(plan: &CeremonyPlan, current: &Manifest) -> Vec<S
 }
 
 pub(super) fn print_plan(plan: &CeremonyPlan, current: &Manifest, files: &ReshareFiles) {
+    // `dta init` has shown the people of a handover when it asked for consent.
+    if temporary_holder::is_in(current) {
+        print_line(&format!("The plan is {}.", files.plan.display()));
+        return cli_support::fingerprint::print_hash(PLAN_FINGERPRINT, plan.hash.as_bytes());
+    }
+
     print_line(&format!("The plan is {}:", files.plan.display()));
     screens::print(&summary(plan));
     print_notices(&plan.notices());
