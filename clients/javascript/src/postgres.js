@@ -12,7 +12,7 @@ import { StoreError } from './store-check.js';
 /** How long a call waits for a connection, a lock or a statement, in milliseconds. */
 const TIMEOUT = 10_000;
 const CONNECTIONS = 4;
-const TLS_ADVICE = 'a remote server must prove its name, so add ?sslrootcert=FILE to the URL, or choose another sslmode there';
+const TLS_ADVICE = 'a remote server must prove its name, so add sslrootcert=FILE to the URL; only sslmode=disable opts out';
 
 // These settings end with the transaction, so they hold behind a pooler too. A stricter isolation level would refuse
 // increments that overlap. A `synchronous_commit` that waits for a standby stays as it is.
@@ -61,7 +61,8 @@ export class PostgresStore {
     // Whoever poses as the server learns the password, and can sign in as any user. By default, pg uses no TLS.
     this.#isTlsImplied = impliesTls(url.trim());
     this.#pool = new pg.Pool({
-      connectionString: url.trim(),
+      // The URL overrides `ssl`, and can turn the check off, as with `sslmode=no-verify`. Its last `sslmode` counts.
+      connectionString: this.#isTlsImplied ? url.trim().replace(/\?[^#]*ssl[^#]*/, '$&&sslmode=verify-full') : url.trim(),
       ...(this.#isTlsImplied && { ssl: { rejectUnauthorized: true } }),
       max: CONNECTIONS,
       connectionTimeoutMillis: TIMEOUT,
@@ -262,7 +263,7 @@ export class PostgresStore {
 }
 
 /**
- * Whether nobody has chosen an `sslmode`, and the server is behind neither a Unix socket nor loopback.
+ * Whether `sslmode` is not `disable`, and the server is behind neither a Unix socket nor loopback.
  * @param {string} url
  */
 function impliesTls(url) {
@@ -270,5 +271,5 @@ function impliesTls(url) {
   const given = Object.fromEntries(new URLSearchParams(query));
   const host = given.host || written || process.env.PGHOST || 'localhost';
   const isLocal = /^(\/|%2f|localhost$|\[?::1\]?$)/i.test(host) || (isIPv4(host) && host.startsWith('127.'));
-  return !(given.sslmode || process.env.PGSSLMODE || isLocal);
+  return (given.sslmode || process.env.PGSSLMODE) !== 'disable' && !isLocal;
 }

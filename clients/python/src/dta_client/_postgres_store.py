@@ -19,9 +19,7 @@ lazy from psycopg.sql import Literal
 from ._sql_store import TIMEOUT, Run, SqlStore
 from ._store_check import StoreError
 
-_TLS_ADVICE = (
-    "a remote server must prove its name, so add ?sslrootcert=FILE to the URL, or choose another sslmode there"
-)
+_TLS_ADVICE = "a remote server must prove its name, so add sslrootcert=FILE to the URL; only sslmode=disable opts out"
 
 # These settings end with the transaction, so they hold behind a pooler too. A stricter isolation level would refuse
 # increments that overlap. A `synchronous_commit` that waits for a standby stays as it is.
@@ -167,8 +165,9 @@ def _connector(url: str) -> Callable[[], object]:
     timeouts = {"connect_timeout": TIMEOUT, "keepalives_idle": TIMEOUT, "tcp_user_timeout": 1000 * TIMEOUT}
     settings: dict[str, Any] = {**timeouts, **given, "client_encoding": "utf8"}
 
-    # Whoever poses as the server learns the password, and can sign in as any user. By default, libpq checks nothing.
-    is_tls_implied = not (given.get("sslmode") or os.environ.get("PGSSLMODE") or _is_local(given))
+    # Whoever poses as the server learns the password, and can sign in as any user.
+    # libpq checks nothing by default, or under `require`, which hosted databases put into their URLs.
+    is_tls_implied = (given.get("sslmode") or os.environ.get("PGSSLMODE")) != "disable" and not _is_local(given)
     if is_tls_implied:
         settings["sslmode"] = "verify-full"
 

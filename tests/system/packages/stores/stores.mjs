@@ -203,6 +203,8 @@ test('a remote server without TLS learns nothing, unless the URL allows it', asy
   for (const [place, isTrusted] of [
     ['db.example/shop', false],
     ['localhost/shop?host=db.example', false],
+    ['db.example/shop?sslmode=no-verify', false],
+    ['db.example/shop?ssl=0', false],
     ['db.example/shop?sslmode=disable', true],
     ['localhost/shop', true],
     ['[::1]:5433/shop', true],
