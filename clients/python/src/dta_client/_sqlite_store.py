@@ -2,6 +2,7 @@
 
 A connection must not cross a fork. The child's SQLite would count on file locks that only the parent holds, and the
 parent could then delete the log while the child writes to it. So every connection is closed before a fork.
+A fork in C runs no hook. Its child drops the inherited connections without touching the files.
 """
 
 import os
@@ -60,6 +61,8 @@ class SqliteStore(SqlStore):
     _connection: sqlite3.Connection | None = None
     # The file that the connection has open.
     _file: os.stat_result
+    # Whether the file is in the journal mode that this process wants.
+    _has_journal_mode = True
 
     def __init__(self, path: str | os.PathLike[str], *, table: str = "kept") -> None:
         super().__init__(table)
@@ -101,6 +104,9 @@ class SqliteStore(SqlStore):
             advice = "the store needs a file of its own, in a folder that it can write to"
             raise StoreError(f"{self._path}: {error}; {advice}") from None
         finally:
+            # A file leaves the write-ahead log only while no other process has it open.
+            if not self._has_journal_mode:
+                self._disconnect()
             _connections.lock.release()
 
     def _connect(self) -> sqlite3.Connection:
@@ -121,19 +127,43 @@ class SqliteStore(SqlStore):
         self._file = os.stat(self._path)
         self._connection = sqlite3.connect(self._path, timeout=TIMEOUT, isolation_level=None, check_same_thread=False)
         _connections.stores.add(self)
+        # Closing a connection may delete the log by its name. In a forked child, that can be another process's log.
+        self._connection.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, True)
 
         self._connection.executescript("PRAGMA synchronous = EXTRA; PRAGMA fullfsync = ON")
-        _use_write_ahead_log(self._connection)
+        if _has_wal_reset_bug():
+            self._has_journal_mode = _leave_write_ahead_log(self._connection)
+        else:
+            _use_write_ahead_log(self._connection)
         return self._connection
 
     def _disconnect(self) -> None:
         if self._connection:
+            if _connections.process == os.getpid():
+                self._connection.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, False)
+            # While an inherited connection is open, SQLite believes that it has the locks, and a new one takes none.
             self._connection.close()
             self._connection = None
 
 
+def _has_wal_reset_bug() -> bool:
+    """Whether two processes can corrupt a file with a write-ahead log: https://sqlite.org/wal.html#walresetbug."""
+    version = sqlite3.sqlite_version_info
+    return not (version >= (3, 51, 3) or (3, 50, 7) <= version < (3, 51) or (3, 44, 6) <= version < (3, 45))
+
+
+def _leave_write_ahead_log(connection: sqlite3.Connection) -> bool:
+    """Returns False if another process has the file open."""
+    try:
+        connection.execute("PRAGMA journal_mode = DELETE").fetchall()
+    except sqlite3.OperationalError as error:
+        if "locked" not in str(error):
+            raise
+        return False
+    return True
+
+
 def _use_write_ahead_log(connection: sqlite3.Connection) -> None:
-    """The file remembers this mode, so workers of an earlier release use the log too."""
     deadline = time.monotonic() + TIMEOUT
     while True:
         try:

@@ -1,5 +1,6 @@
 """The Python package's stores, and its check of other stores. schema.sql has prepared the database in DATABASE_URL."""
 
+import ctypes
 import itertools
 import json
 import os
@@ -229,7 +230,7 @@ class WriteAheadLog(unittest.TestCase):
         self.store = SqliteStore(self.path)
 
     def as_an_earlier_release(self) -> sqlite3.Connection:
-        """Begins a call as 0.9.0 does."""
+        """Begins a write in whatever journal mode the file has."""
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
         self.addCleanup(connection.close)
         connection.executescript("PRAGMA synchronous = EXTRA; BEGIN IMMEDIATE")
@@ -270,6 +271,48 @@ class WriteAheadLog(unittest.TestCase):
             os.waitpid(child, 0)
         self.assertEqual(self.store.get("count"), "4")
 
+    def test_a_worker_that_was_forked_in_c_neither_deletes_the_log_nor_lacks_its_locks(self) -> None:
+        self.store.increment("count")
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            if not (child := ctypes.PyDLL(None).fork()):
+                try:
+                    for _ in range(2):
+                        theirs.recv(1)
+                        self.store.increment("count")
+                        theirs.send(b".")
+                finally:
+                    os.kill(os.getpid(), signal.SIGKILL)
+            theirs.close()
+
+            # A killed worker leaves its count in a newer log than the one that the child has inherited.
+            self.store.close()
+            if not (killed := os.fork()):
+                try:
+                    self.store.increment("count")
+                finally:
+                    os.kill(os.getpid(), signal.SIGKILL)
+            os.waitpid(killed, 0)
+
+            # The parent's close would delete the log of a child that has no lock.
+            for _ in range(2):
+                ours.send(b".")
+                ours.recv(1)
+                self.store.increment("count")
+                self.store.close()
+            os.waitpid(child, 0)
+        self.assertEqual(self.store.get("count"), "6")
+
+    def test_a_sqlite_with_the_wal_reset_bug_leaves_the_log_once_the_earlier_workers_have_stopped(self) -> None:
+        self.store.increment("count")
+        worker = SqliteStore(self.path)
+        self.addCleanup(worker.close)
+        with patch("sqlite3.sqlite_version_info", (3, 51, 2)):
+            self.assertEqual(worker.increment("count"), 2)
+            self.store.close()
+            self.assertEqual(worker.increment("count"), 3)
+        self.assertEqual(self.as_an_earlier_release().execute("PRAGMA journal_mode").fetchall(), [("delete",)])
+
     def test_a_replaced_file_stops_the_store(self) -> None:
         self.store.increment("count")
         self.path.unlink()
@@ -298,6 +341,8 @@ class Defaults(unittest.TestCase):
 
         for host, more, is_trusted in [
             ("db.example", "", False),
+            ("db.example", "&sslmode=prefer", False),
+            ("db.example", "&sslmode=require", False),
             ("db.example", "&sslmode=disable", True),
             ("localhost", "", True),
         ]:
