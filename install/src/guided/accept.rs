@@ -148,12 +148,11 @@ fn register(
     let show = || socket.call::<CustomerReport>(OperatorOp::CustomerShow { name: name.clone() });
 
     // The registry has no place for the login's address, so a copy of the accepted request remembers it.
-    let copy = instance.map(|instance| instance.etc(&format!("{name}.request")));
-    let accepted = copy.as_deref();
-    let accepted = accepted
-        .and_then(|file| steps::read_armoured(file, CustomerRegistrationRequest::from_armour).ok());
+    let copy = instance.map(|instance| request_file(instance, &name));
+    let accepted = accepted_request(instance, &name);
 
-    let is_new = !is_registered(socket, &name, &key.keyid())?;
+    let CustomerListReply { customers } = socket.call(OperatorOp::CustomerList {})?;
+    let is_new = !is_registered(&customers, &name, &key.keyid())?;
     let customer = (!is_new).then(show).transpose()?;
     let others = other_keys(customer.as_ref(), &key.keyid());
     let in_force = customer.map(|customer| serving_policy(customer, &key.keyid()));
@@ -172,7 +171,30 @@ fn register(
         return show();
     }
 
-    print_request(request, &name, accepted.as_ref(), in_force.as_ref())?;
+    // New keys make a new customer, which keeps the old one's limits. A run that stopped after it added the customer
+    // has left the default policy.
+    let default = CustomerPolicy::default();
+    let mut inherited = None;
+    if in_force.as_ref().is_none_or(|policy| *policy == default)
+        && let Some(old) = find_predecessor(&customers, &name, request, instance)
+    {
+        let report: CustomerReport = socket.call(OperatorOp::CustomerShow {
+            name: old.to_owned(),
+        })?;
+        let policy = apply_request(request, report.policy.unwrap_or_default());
+        if policy != apply_request(request, default.clone()) {
+            inherited = Some((old, policy));
+        }
+    }
+
+    let predecessor = inherited.as_ref().map(|(old, _)| *old);
+    print_request(
+        request,
+        &name,
+        accepted.as_ref(),
+        in_force.as_ref(),
+        predecessor,
+    )?;
     warn_of_other_keys(&others, &name);
 
     confirm(
@@ -193,12 +215,17 @@ fn register(
 
     // Another operator may have changed the customer while the question was open.
     let policy = serving_policy(show()?, &key.keyid())?;
-    let granted = apply_request(request, policy.clone());
+    let granted = match inherited {
+        Some((_, inherited)) if policy == default => inherited,
+        _ => apply_request(request, policy.clone()),
+    };
     if granted != policy {
-        socket.call::<CustomerReport>(OperatorOp::PolicySet {
+        let customer = socket.call(OperatorOp::PolicySet {
             name: name.clone(),
             policy: granted,
         })?;
+        // An inherited policy may forbid an operation.
+        serving_policy(customer, &key.keyid())?;
     }
     terminal_io::print_line(&format!("The customer {name} is registered."));
 
@@ -219,9 +246,48 @@ fn register(
     show()
 }
 
+fn request_file(instance: &Instance, name: &str) -> PathBuf {
+    instance.etc(&format!("{name}.request"))
+}
+
+fn accepted_request(
+    instance: Option<&Instance>,
+    name: &str,
+) -> Option<CustomerRegistrationRequest> {
+    let file = request_file(instance?, name);
+    steps::read_armoured(&file, CustomerRegistrationRequest::from_armour).ok()
+}
+
+/// The latest other customer of the request's login service. It has the same address, or the same name up to the number
+/// that new keys append.
+fn find_predecessor<'a>(
+    customers: &'a [CustomerReport],
+    name: &str,
+    request: &CustomerRegistrationRequest,
+    instance: Option<&Instance>,
+) -> Option<&'a str> {
+    fn split_number(name: &str) -> (&str, u32) {
+        (name.rsplit_once('-'))
+            .and_then(|(stem, number)| Some((stem, number.parse().ok()?)))
+            .unwrap_or((name, 0))
+    }
+
+    let (stem, number) = split_number(request.customer.as_str());
+    let is_earlier = |other: &&str| {
+        let (other_stem, other_number) = split_number(other);
+        let is_continued =
+            (other_stem == stem && other_number < number) || (*other == stem && number > 0);
+        is_continued
+            || accepted_request(instance, other).is_some_and(|it| it.issuer == request.issuer)
+    };
+    (customers.iter().map(|one| one.name.as_str()))
+        .filter(|other| *other != name)
+        .filter(is_earlier)
+        .max_by_key(|other| split_number(other).1)
+}
+
 /// Whether the customer `name` exists. Refuses a name or a key that belongs to another customer.
-fn is_registered(socket: &OperatorSocketArgs, name: &str, keyid: &str) -> Result<bool> {
-    let CustomerListReply { customers } = socket.call(OperatorOp::CustomerList {})?;
+fn is_registered(customers: &[CustomerReport], name: &str, keyid: &str) -> Result<bool> {
     let has_key = |one: &&CustomerReport| one.signing_keys.iter().any(|key| key.keyid == keyid);
     match customers.iter().find(has_key) {
         Some(owner) if owner.name == name => Ok(true),
@@ -319,6 +385,7 @@ fn print_request(
     name: &str,
     accepted: Option<&CustomerRegistrationRequest>,
     in_force: Option<&CustomerPolicy>,
+    predecessor: Option<&str>,
 ) -> Result {
     // No `..`, so that a new member of a request cannot be forgotten here.
     let CustomerRegistrationRequest {
@@ -369,6 +436,13 @@ fn print_request(
     let is_lax = in_force.is_some_and(|it| it.require_sealed != PolicyOperation::ALL.into());
     let before = is_lax.then_some("not always encrypted");
     line("replies", "always encrypted to the caller", before);
+    if let Some(old) = predecessor {
+        line(
+            "policy",
+            &format!("otherwise that of the customer {old}"),
+            None,
+        );
+    }
 
     print_hash("sha256", &request.hash().0);
     Ok(())
@@ -379,7 +453,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    use crate::testing::{TestMachine, assert_refused, serve_operator_socket};
+    use crate::testing::{TestMachine, assert_refused, signing_key};
 
     /// The customer `shop`, which is served under the signing key `one`.
     fn shop() -> Value {
@@ -389,23 +463,47 @@ mod tests {
 
     #[test]
     fn a_request_gets_neither_the_name_nor_the_key_of_another_customer() {
-        let machine = TestMachine::new();
-        serve_operator_socket(
-            &machine.path("operator.sock"),
-            &json!({ "version": env!("CARGO_PKG_VERSION"), "customers": [shop()] }),
-        );
-        let socket = OperatorSocketArgs::from_path(machine.path("operator.sock"));
+        let customers = [serde_json::from_value(shop()).unwrap()];
 
-        assert!(is_registered(&socket, "shop", "one").unwrap());
-        assert!(!is_registered(&socket, "bank", "two").unwrap());
+        assert!(is_registered(&customers, "shop", "one").unwrap());
+        assert!(!is_registered(&customers, "bank", "two").unwrap());
         assert_refused(
-            is_registered(&socket, "shop", "two"),
+            is_registered(&customers, "shop", "two"),
             "has a different signing key",
         );
         assert_refused(
-            is_registered(&socket, "bank", "one"),
+            is_registered(&customers, "bank", "one"),
             "belongs to the customer shop",
         );
+    }
+
+    #[test]
+    fn the_predecessor_has_the_requests_address_or_an_earlier_form_of_its_name() {
+        let machine = TestMachine::new();
+        let east = machine.instance("east");
+        let mut request = machine.request(&signing_key());
+        let customers = ["bank-7", "renamed", "shop", "shop-2", "shop-9"].map(|name| {
+            let mut customer = shop();
+            customer["name"] = name.into();
+            serde_json::from_value(customer).unwrap()
+        });
+
+        for (name, expected) in [
+            ("shop-3", Some("shop-2")),
+            ("shop-2", Some("shop")),
+            ("bank-7-2", Some("bank-7")),
+            ("bank", None),
+        ] {
+            request.customer = name.parse().unwrap();
+            assert_eq!(
+                find_predecessor(&customers, name, &request, Some(&east)),
+                expected
+            );
+        }
+
+        machine.write(request_file(&east, "renamed"), request.to_armour());
+        let found = find_predecessor(&customers, "bank", &request, Some(&east));
+        assert_eq!(found, Some("renamed"));
     }
 
     #[test]
