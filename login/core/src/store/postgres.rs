@@ -39,7 +39,6 @@ pub struct PostgresDurability {
     pub synchronous: bool,
     /// How many standbys are connected.
     pub standbys: u32,
-    /// An earlier verifier does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection_limit: Option<ConnectionLimit>,
 }
@@ -332,10 +331,17 @@ impl LoginStore<'_> {
     }
 
     pub(crate) fn durability(&self) -> Result<PostgresDurability> {
-        // The server also sends its log to logical subscribers, which connect to a database, and to backup tools.
-        let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
-                   (SELECT count(*) FROM pg_stat_replication sender JOIN pg_stat_activity USING (pid)
-                    WHERE datid IS NULL AND sender.application_name NOT IN ('pg_basebackup', 'pg_receivewal'))";
+        // A standby replays the log. A backup tool only stores it, and a logical subscriber connects to a database.
+        // The server hides the replay from a role without `pg_read_all_stats`. A receiver then counts only if the operator
+        // has declared a standby, in the server's settings or in the URL.
+        let names_several =
+            matches!(&self.database.sql, sql::SqlDatabase::Postgres(it) if it.host_count() > 1);
+        let sql = &format!(
+            "SELECT (current_setting('fsync') = 'on')::integer, synchronous::integer,
+                (SELECT count(*) FROM pg_stat_replication sender JOIN pg_stat_activity USING (pid) WHERE datid IS NULL
+                 AND (replay_lsn IS NOT NULL OR (sender.state IS NULL AND (synchronous OR {names_several}))))
+             FROM (SELECT current_setting('synchronous_standby_names') != '' AS synchronous) settings"
+        );
         let connection_limit = self.connection_limit()?;
 
         let read = |row: &[sql::SqlValue]| {

@@ -187,7 +187,7 @@ pub(super) fn durability_risk(durability: &PostgresDurability) -> Option<&'stati
             synchronous: true, ..
         } => None,
         PostgresDurability { standbys: 0, .. } => {
-            Some("it has no standby, so sign-ins stop if its machine fails")
+            Some("it has no known standby, so sign-ins stop if its machine fails")
         }
         _ => Some(
             "its standby is asynchronous, so a fail-over can lose the record of PIN attempts, sign-outs and used invitations",

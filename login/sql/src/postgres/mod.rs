@@ -89,6 +89,11 @@ impl PostgresDatabase {
         self.pool.update_server(server);
     }
 
+    /// How many servers the URL names.
+    pub fn host_count(&self) -> usize {
+        self.pool.host_count()
+    }
+
     pub(crate) fn session(&self) -> Result<PostgresSession<'_>> {
         let connection = block_in_place(|| {
             loop {

@@ -73,6 +73,10 @@ impl PostgresPool {
         *lock(&self.connections.manager().server) = server;
     }
 
+    pub(super) fn host_count(&self) -> usize {
+        lock(&self.connections.manager().server).hosts.len()
+    }
+
     pub(super) async fn get(&self, within: Duration) -> Result<Object<PrimaryConnector>> {
         let mut why = "no connection became free".to_owned();
         let waiting = async {
