@@ -519,6 +519,7 @@ impl From<AuthorityStartError> for Error {
             AuthorityStartError::Read { .. } => (ExitKind::Failed, None),
         };
 
+        let remedy = remedy.map(str::to_owned);
         Self::new(exit, error).with_remedy(remedy)
     }
 }

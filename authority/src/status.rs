@@ -378,7 +378,7 @@ impl StatusTracker {
             },
             hsm_remedy: not_ready
                 .as_ref()
-                .and_then(|one| rescue.or(one.remedy))
+                .and_then(|one| rescue.or(one.remedy.as_deref()))
                 .map(str::to_owned),
             hsm_reason: not_ready.map(|one| one.reason),
             hsm_checkpoint: lock(&self.hsm_checkpoint).clone(),

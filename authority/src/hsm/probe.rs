@@ -66,7 +66,7 @@ pub(crate) struct ProbeOutcome {
 #[derive(Clone)]
 pub(crate) struct HsmNotReadyReason {
     pub(crate) reason: String,
-    pub(crate) remedy: Option<&'static str>,
+    pub(crate) remedy: Option<String>,
     /// The remedy for an authority that is unlocked, and could not be unlocked again.
     pub(crate) rescue_remedy: Option<&'static str>,
     health: HsmHealth,
@@ -76,7 +76,7 @@ impl From<HsmTokenError> for HsmNotReadyReason {
     fn from(error: HsmTokenError) -> Self {
         Self {
             reason: error.to_string(),
-            remedy: error.remedy(),
+            remedy: error.remedy().map(str::to_owned),
             rescue_remedy: error.rescue_remedy(),
             health: if error.is_conclusive() {
                 HsmHealth::Unusable

@@ -217,7 +217,7 @@ impl HsmTokenError {
         }
     }
 
-    pub(crate) fn remedy(&self) -> Option<&'static str> {
+    pub(crate) fn remedy(&self) -> Option<&str> {
         match self {
             Self::Hsm(error) => error.remedy(),
             Self::Anchor(AnchorError::RolledBack { .. }) | Self::BehindSpare { .. } => {

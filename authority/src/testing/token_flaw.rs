@@ -105,6 +105,7 @@ impl AuthorityRig {
                 token.failure = Some(HsmError::TokenRemoved {
                     token: token.info().id(),
                     problem: "unplugged".to_owned(),
+                    remedy: None,
                 });
             }
             TokenFlaw::Busy => token.failure = Some(HsmError::Busy { limit: 1 }),

@@ -118,7 +118,7 @@ impl TokenOwnershipChecker<'_> {
 
         let token = match client.token_info() {
             Ok(info) => info.id(),
-            Err(error) if is_pin_error(&error) => {
+            Err(error) if error.is_about_user_pin() => {
                 if is_first {
                     self.opened.pin_failed.set(true);
                 }
@@ -203,16 +203,6 @@ fn taken_over_error(serial: &str) -> Error {
         "keep the old admin shares and both machines' files, and run this command on the machine that customers \
          use. If customers use this machine and it was not rolled back, first stop the other machine and run `dta \
          hsm reclaim` (docs/reference/operations/troubleshooting.md)",
-    )
-}
-
-fn is_pin_error(error: &HsmError) -> bool {
-    matches!(
-        error,
-        HsmError::PinFile { .. }
-            | HsmError::WrongPin { .. }
-            | HsmError::PinLocked { .. }
-            | HsmError::PinUnusable { .. }
     )
 }
 

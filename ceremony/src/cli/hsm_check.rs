@@ -98,7 +98,7 @@ pub(crate) fn run(args: &HsmCheckArgs) -> Result {
             level: CapabilityVerdict::Info,
             topic: "user",
             what: format!("the library was loaded as {}", user.name),
-            remedy: may_lack_a_group(&capabilities).then_some(MISSING_GROUP_REMEDY),
+            remedy: may_lack_a_group(&capabilities).then(|| MISSING_GROUP_REMEDY.to_owned()),
         });
     }
 
@@ -360,10 +360,7 @@ fn unreachable_report(error: &HsmError) -> HsmCapabilityReport {
         HsmError::ModuleNotFound { .. }
         | HsmError::ModuleNotLoadable { .. }
         | HsmError::CannotStart { .. } => "module",
-        HsmError::PinFile { .. }
-        | HsmError::WrongPin { .. }
-        | HsmError::PinLocked { .. }
-        | HsmError::PinUnusable { .. } => PIN_ATTEMPTS_TOPIC,
+        _ if error.is_about_user_pin() => PIN_ATTEMPTS_TOPIC,
         _ => "token",
     };
 
@@ -386,7 +383,7 @@ fn print_finding(finding: &CapabilityFinding) {
     };
 
     print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
-    if let Some(remedy) = finding.remedy {
+    if let Some(remedy) = &finding.remedy {
         print_wrapped(&format!("{:17}try: ", ""), remedy);
     }
 }
@@ -401,7 +398,11 @@ mod tests {
             label: "east".to_owned(),
             serial: "7".to_owned(),
         };
-        let refused = HsmError::not_offered_again(token, "C_Login returned CKR_GENERAL_ERROR");
+        let refused = HsmError::PinUnusable {
+            token,
+            problem: "C_Login returned CKR_GENERAL_ERROR".to_owned(),
+            remedy: None,
+        };
         assert!(!may_lack_a_group(&unreachable_report(&refused)));
 
         let unseen = HsmError::NoSuchToken {

@@ -205,8 +205,8 @@ macro_rules! into_error {
         $(impl From<$error> for $crate::Error {
             fn from(error: $error) -> Self {
                 let exit: fn(&$error) -> $crate::ExitKind = $exit;
-                let (exit, remedy) = (exit(&error), error.remedy());
-                Self::new(exit, error).with_remedy(remedy)
+                let remedy = error.remedy().as_ref().map(ToString::to_string);
+                Self::new(exit(&error), error).with_remedy(remedy)
             }
         })+
     };

@@ -31,7 +31,7 @@ pub struct CapabilityFinding {
     pub topic: &'static str,
     pub what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub remedy: Option<&'static str>,
+    pub remedy: Option<String>,
 }
 
 /// The findings, in the order of the checks.
@@ -136,7 +136,7 @@ impl HsmCapabilityReport {
             level: CapabilityVerdict::Fail,
             topic,
             what: error.to_string(),
-            remedy: error.remedy(),
+            remedy: error.remedy().map(str::to_owned),
         });
     }
 
@@ -190,7 +190,7 @@ impl HsmCapabilityReport {
                 what: "its module cannot read the serial number".to_owned(),
                 remedy: Some(
                     "set `administrator` in the configuration of NetHSM's PKCS#11 module. If you use a namespace, \
-                     also set `token_serial` in hsm.toml (docs/reference/hsm.md)",
+                     also set `token_serial` in hsm.toml (docs/reference/hsm.md)".to_owned(),
                 ),
             });
         } else if info.id().lacks_serial() {
@@ -379,7 +379,7 @@ impl HsmCapabilityReport {
                 what: format!(
                     "test key {label} may remain on the token; it protects no data ({error})"
                 ),
-                remedy: error.remedy(),
+                remedy: error.remedy().map(str::to_owned),
             });
         }
         done

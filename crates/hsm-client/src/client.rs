@@ -389,11 +389,7 @@ impl HsmClient {
             outcome = self.exchange(&mut connection, request, body, deadline);
         }
 
-        let frame = outcome?;
-        match frame.head {
-            HsmReply::Failed { error } => Err(error),
-            _ => Ok(frame),
-        }
+        outcome?.into_result()
     }
 
     /// Keeps the connection only after a complete reply. Otherwise a late reply could be mistaken for the reply to the
@@ -446,9 +442,8 @@ impl HsmClient {
 
         let greeting = protocol::receive::<HsmReply>(&stream, deadline)
             .map_err(|broken| self.transport_error(broken, "waiting for its greeting", wait))?;
-        match greeting.head {
+        match greeting.into_result()?.head {
             HsmReply::Hello { .. } => Ok(stream),
-            HsmReply::Failed { error } => Err(error),
             other => Err(unexpected(&other)),
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! The crate has one error enum, because a cause that `dta hsm` finds must reach `dta status` unchanged over the
 //! protocol. An error never carries a secret, a PIN or a plaintext.
+//!
+//! An error travels as a code with its details, a message and a remedy. Callers decide only by the code. A code that this
+//! release lacks becomes [`HsmError::Other`], so a later `dta hsm` can add one without a restart of the authority.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,15 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{HsmPinState, HsmTokenId};
 
-/// How the problem of a [`HsmError::PinUnusable`] ends if the token's code did not say whether the PIN was wrong.
-const NOT_OFFERED_AGAIN_TEXT: &str = "which may have cost a try, so the PIN is not offered again";
-/// What an error says if a login failed or hangs on a token with `CKF_PROTECTED_AUTHENTICATION_PATH`. It is text and
-/// not a variant, so that a process of an earlier release reads the error and shows the cause.
-const PIN_PAD_TEXT: &str = "the token has a PIN pad (PED) and may want a login there";
-
-/// Why a request to the HSM or to `dta hsm` failed.
+/// Why a request to the HSM or to `dta hsm` failed. A member `remedy` replaces its variant's usual remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[serde(tag = "cause", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(tag = "cause", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum HsmError {
     /// The PKCS#11 library named in the configuration does not exist.
@@ -33,6 +30,8 @@ pub enum HsmError {
         /// `module` in the configuration.
         path: PathBuf,
         problem: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        remedy: Option<String>,
     },
     /// The module loaded, but has no token with this label (and serial).
     #[error("found no token {wanted}; {}", list_tokens(present))]
@@ -65,7 +64,12 @@ pub enum HsmError {
     /// The token has no user PIN yet, requires a PIN change, has only one attempt left, or failed a login without
     /// saying why.
     #[error("the user PIN of token {token} is not usable: {problem}")]
-    PinUnusable { token: HsmTokenId, problem: String },
+    PinUnusable {
+        token: HsmTokenId,
+        problem: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        remedy: Option<String>,
+    },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
     WrongSoPin {
         token: HsmTokenId,
@@ -105,6 +109,8 @@ pub enum HsmError {
         token: HsmTokenId,
         /// The PKCS#11 call that failed, with its code.
         problem: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        remedy: Option<String>,
     },
     /// No key or object has this label.
     #[error("the token holds no {what} labelled {label:?}")]
@@ -155,6 +161,8 @@ pub enum HsmError {
         /// The PKCS#11 function.
         call: String,
         code: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        remedy: Option<String>,
     },
     /// `dta hsm` is not running: the socket is missing, or nothing listens on it.
     #[error("no dta hsm process answers on {socket}: {problem}", socket = socket.display())]
@@ -170,7 +178,12 @@ pub enum HsmError {
     #[error("the dta hsm process has reached its limit of {limit} connections")]
     Busy { limit: usize },
     #[error("the HSM did not answer within {} s while {doing}", *milliseconds as f64 / 1_000.0)]
-    Timeout { doing: String, milliseconds: u64 },
+    Timeout {
+        doing: String,
+        milliseconds: u64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        remedy: Option<String>,
+    },
     /// The caller exited or gave up before its turn. Nothing was done.
     #[error("the caller disconnected while its request was queued, so nothing was done")]
     CallerGone {},
@@ -207,40 +220,51 @@ pub enum HsmError {
     /// A ceremony's private child process, or a tool that it needs, did not start.
     #[error("cannot start {program}: {problem}", program = program.display())]
     CannotStart { program: PathBuf, problem: String },
+    /// An error of a later release.
+    #[error("{message} ({cause})")]
+    #[serde(untagged)]
+    Other {
+        cause: String,
+        #[serde(default)]
+        message: String,
+        remedy: Option<String>,
+    },
 }
 
 base::into_error!(HsmError => |_| base::ExitKind::Hsm);
 
 impl HsmError {
-    /// Ends the `problem` of a software token whose files belong to another user.
-    pub const UNREADABLE_FILE_TEXT: &str = "and this user cannot open it";
-
     /// What the operator can do about it; printed after `try:`.
-    pub fn remedy(&self) -> Option<&'static str> {
-        if let Self::Pkcs11 { code: message, .. }
-        | Self::PinUnusable {
-            problem: message, ..
-        }
-        | Self::TokenRemoved {
-            problem: message, ..
-        }
-        | Self::Timeout { doing: message, .. } = self
-            && let Some(remedy) = remedy_for_code(message)
-        {
-            return Some(remedy);
-        }
-
+    pub fn remedy(&self) -> Option<&str> {
         Some(match self {
+            Self::ModuleNotLoadable {
+                remedy: Some(remedy),
+                ..
+            }
+            | Self::PinUnusable {
+                remedy: Some(remedy),
+                ..
+            }
+            | Self::TokenRemoved {
+                remedy: Some(remedy),
+                ..
+            }
+            | Self::Pkcs11 {
+                remedy: Some(remedy),
+                ..
+            }
+            | Self::Timeout {
+                remedy: Some(remedy),
+                ..
+            }
+            | Self::Other {
+                remedy: Some(remedy),
+                ..
+            } => remedy,
             Self::ModuleNotFound { .. } => {
                 "set `module` in hsm.toml to the vendor's PKCS#11 library (SoftHSM2 on Debian: \
                  apt-get install softhsm2, then /usr/lib/softhsm/libsofthsm2.so; on RHEL: \
                  dnf install softhsm, then /usr/lib64/pkcs11/libsofthsm2.so)"
-            }
-            Self::ModuleNotLoadable { problem, .. }
-                if problem.ends_with(Self::UNREADABLE_FILE_TEXT) =>
-            {
-                "if that is this D-TA's token, its keys are still there: make the user of `dta hsm` the owner of \
-                 the token's folder with `chown -R`. Otherwise correct `token_label` in hsm.toml"
             }
             Self::ModuleNotLoadable { .. } => {
                 "check that the file is the vendor's PKCS#11 library for this machine, that its own \
@@ -274,7 +298,7 @@ impl HsmError {
                  dta hsm"
             }
             Self::PinUnusable { .. } => {
-                "set the user PIN with the vendor's tool, then write it to `pin_file`"
+                "run `dta hsm check --config hsm.toml`, which shows the remedy"
             }
             Self::WrongSoPin { .. } => {
                 "do not guess: a real HSM erases itself after a few wrong attempts; first find out which PIN is \
@@ -358,8 +382,23 @@ impl HsmError {
             Self::CannotStart { .. } => {
                 "if the program is missing, install it (SoftHSM2 on Debian: apt-get install softhsm2; on RHEL: dnf install softhsm)"
             }
-            Self::CallerGone {} | Self::TooLarge { .. } | Self::Io { .. } => return None,
+            Self::CallerGone {} | Self::TooLarge { .. } | Self::Io { .. } | Self::Other { .. } => {
+                return None;
+            }
         })
+    }
+
+    /// The member `remedy`, if this variant has one.
+    pub(crate) fn remedy_mut(&mut self) -> Option<&mut Option<String>> {
+        match self {
+            Self::ModuleNotLoadable { remedy, .. }
+            | Self::PinUnusable { remedy, .. }
+            | Self::TokenRemoved { remedy, .. }
+            | Self::Pkcs11 { remedy, .. }
+            | Self::Timeout { remedy, .. }
+            | Self::Other { remedy, .. } => Some(remedy),
+            _ => None,
+        }
     }
 
     pub fn unsafe_key(label: &str, problem: &str) -> Self {
@@ -369,43 +408,15 @@ impl HsmError {
         }
     }
 
-    /// Whether a login failed in a way that may have cost an attempt. An expired PIN does not count, because it was
-    /// right.
-    pub fn is_pin_refusal(&self) -> bool {
-        match self {
-            Self::WrongPin { .. } | Self::PinLocked { .. } => true,
-            Self::PinUnusable { problem, .. } => problem.ends_with(NOT_OFFERED_AGAIN_TEXT),
-            _ => false,
-        }
-    }
-
-    /// The error for a PIN that will not be offered again. `answer` is the call and its code.
-    pub fn not_offered_again(token: HsmTokenId, answer: &str) -> Self {
-        let problem = format!("{answer}, {NOT_OFFERED_AGAIN_TEXT}");
-        Self::PinUnusable { token, problem }
-    }
-
-    /// Rewords the error of a user's login for a token with a PIN pad, which may refuse even the right PIN.
-    #[must_use]
-    pub fn with_pin_pad_hint(self) -> Self {
-        match self {
-            Self::WrongPin { token, tries } => Self::not_offered_again(
-                token,
-                &format!("{PIN_PAD_TEXT}; it refused the PIN ({tries})"),
-            ),
-            Self::PinUnusable { token, problem } => Self::PinUnusable {
-                token,
-                problem: format!("{PIN_PAD_TEXT}; {problem}"),
-            },
-            Self::Timeout {
-                doing,
-                milliseconds,
-            } => Self::Timeout {
-                doing: format!("{doing}; {PIN_PAD_TEXT}"),
-                milliseconds,
-            },
-            other => other,
-        }
+    /// Whether the cause is the user's PIN or its file.
+    pub fn is_about_user_pin(&self) -> bool {
+        matches!(
+            self,
+            Self::PinFile { .. }
+                | Self::WrongPin { .. }
+                | Self::PinLocked { .. }
+                | Self::PinUnusable { .. }
+        )
     }
 
     pub fn timeout(doing: &str, waited: Duration) -> Self {
@@ -413,6 +424,7 @@ impl HsmError {
         Self::Timeout {
             doing: doing.to_owned(),
             milliseconds,
+            remedy: None,
         }
     }
 }
@@ -423,65 +435,4 @@ fn list_tokens(tokens: &[HsmTokenId]) -> String {
     }
     let names: Vec<String> = tokens.iter().map(ToString::to_string).collect();
     format!("available: {}", names.join(", "))
-}
-
-/// Remedies for return codes that an operator can fix. They have no error variants, because an older authority could
-/// not parse new ones.
-fn remedy_for_code(message: &str) -> Option<&'static str> {
-    if message.contains(PIN_PAD_TEXT) && message.contains("FINAL_TRY") {
-        return Some(
-            "first make the token accept a PIN from a program: on a Luna, activate the partition and put the challenge \
-             secret into `pin_file` (docs/reference/hsm.md). Only then run `dta hsm check --config hsm.toml --spend-last-try` \
-             once, and `systemctl restart dta-hsm@NAME`",
-        );
-    }
-    if message.contains(PIN_PAD_TEXT) {
-        return Some(
-            "make the token accept a PIN from a program: on a Luna, activate the partition (a reboot or a power cut \
-             can undo that) and put the challenge secret into `pin_file` (docs/reference/hsm.md). Then run `systemctl restart \
-             dta-hsm@NAME`, or repeat the check or ceremony",
-        );
-    }
-
-    if message.ends_with(NOT_OFFERED_AGAIN_TEXT) {
-        return Some(
-            "check the PIN in `pin_file`, and the HSM's own log. Some tokens return this code for a wrong PIN, and \
-             some occasionally return it for the correct PIN. To try the PIN once more, run `systemctl restart \
-             dta-hsm@NAME` (the authority stays unlocked), or repeat the check or ceremony",
-        );
-    }
-    if message == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {
-        return Some(
-            "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration",
-        );
-    }
-
-    message.split([' ', '(', ')']).find_map(|word| {
-        Some(match word {
-            "FINAL_TRY" => {
-                "double-check the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a \
-                 correct PIN resets the count), then `systemctl restart dta-hsm@NAME`"
-            }
-            "CKR_PIN_EXPIRED" | "CKR_PIN_TOO_WEAK" => {
-                "the token requires a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write \
-                 it to the PIN file, then `systemctl restart dta-hsm@NAME`"
-            }
-            "CKR_USER_PIN_NOT_INITIALIZED" => {
-                "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
-            }
-            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects; on a YubiHSM2, \
-             also read out its audit log",
-            "CKR_SESSION_COUNT" => "the token has no free sessions: stop other programs that use it, or raise its limit",
-            "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
-                "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"
-            }
-            "CKR_ACTION_PROHIBITED" | "CKR_FUNCTION_REJECTED" | "CKR_KEY_FUNCTION_NOT_PERMITTED" => {
-                "the HSM's policy forbids this operation: ask its administrator to allow it for this user (docs/reference/hsm.md)"
-            }
-            "CKR_USER_ANOTHER_ALREADY_LOGGED_IN" | "CKR_USER_TOO_MANY_TYPES" => "end the security officer's session in the vendor's tool",
-            "CKR_TOKEN_NOT_RECOGNIZED" => "if the token is new, initialise it with the vendor's tool; otherwise \
-             check that `module` is the right library for it",
-            _ => return None,
-        })
-    })
 }

@@ -16,7 +16,7 @@
 //!
 //! Anything that may be secret (a plaintext, an opened key) travels only in the body, which both ends keep in zeroised
 //! buffers. Heads hold nothing secret. The connection ends if a frame is too large, too short, has another version or
-//! has an unknown field.
+//! has an unknown field outside an error.
 
 mod io;
 
@@ -200,9 +200,50 @@ pub enum HsmReply {
     },
     /// Body: the plaintext, signature, random bytes or data value.
     Bytes {},
+    /// Body: the error's message and remedy.
     Failed {
         error: HsmError,
     },
+}
+
+/// The body of [`HsmReply::Failed`]. These are not in the head, where an authority of 0.10.0 would refuse them.
+#[derive(Serialize, Deserialize)]
+struct FailureText {
+    message: String,
+    remedy: Option<String>,
+}
+
+/// The head and the body that report `error`.
+pub fn encode_failure(mut error: HsmError) -> (HsmReply, Vec<u8>) {
+    let text = FailureText {
+        message: error.to_string(),
+        remedy: error.remedy().map(str::to_owned),
+    };
+    if let Some(remedy) = error.remedy_mut() {
+        *remedy = None;
+    }
+
+    let body = serde_json::json!(text).to_string();
+    (HsmReply::Failed { error }, body.into_bytes())
+}
+
+impl HsmFrame<HsmReply> {
+    /// This frame, or the error that it reports.
+    pub(crate) fn into_result(self) -> Result<Self, HsmError> {
+        let HsmReply::Failed { mut error } = self.head else {
+            return Ok(self);
+        };
+
+        if let Ok(text) = serde_json::from_slice::<FailureText>(self.body.as_bytes()) {
+            if let HsmError::Other { message, .. } = &mut error {
+                *message = text.message;
+            }
+            if let Some(remedy) = error.remedy_mut() {
+                *remedy = text.remedy;
+            }
+        }
+        Err(error)
+    }
 }
 
 /// A parsed frame: a head and the raw bytes after it.
@@ -313,6 +354,7 @@ fn protocol_error(problem: &str) -> HsmError {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use serde_json::json;
 
     use super::*;
 
@@ -369,13 +411,43 @@ mod tests {
             HsmError::Timeout {
                 doing: "signing".to_owned(),
                 milliseconds: 1_500,
+                remedy: Some("wait".to_owned()),
             },
             HsmError::Busy { limit: 64 },
         ] {
-            let reply = HsmReply::Failed { error };
-            let frame = encode(&reply, &[]).unwrap();
-            assert_eq!(parse::<HsmReply>(&frame[4..]).unwrap().head, reply);
+            let (head, body) = encode_failure(error.clone());
+            assert_eq!(received(&head, &body), error);
         }
+    }
+
+    fn received(head: &impl Serialize, body: &[u8]) -> HsmError {
+        let frame = encode(head, body).unwrap();
+        let reply = parse::<HsmReply>(&frame[4..]).unwrap();
+        reply.into_result().unwrap_err()
+    }
+
+    #[test]
+    fn an_error_of_a_later_release_keeps_its_message_and_its_remedy() {
+        let body = br#"{"message":"the token is too hot","remedy":"cool it","more":1}"#;
+        let failed = |error| json!({ "reply": "failed", "error": error });
+
+        let error = received(&failed(json!({ "cause": "hot", "degrees": 90 })), body);
+        assert_eq!(error.to_string(), "the token is too hot (hot)");
+        assert_eq!(error.remedy(), Some("cool it"));
+
+        let busy = failed(json!({ "cause": "busy", "limit": 1, "more": 1 }));
+        assert_eq!(received(&busy, body), HsmError::Busy { limit: 1 });
+    }
+
+    #[test]
+    fn an_errors_head_is_that_of_0_10_0_which_sends_no_body() {
+        let error = json!({ "cause": "pkcs11", "call": "C_Sign", "code": "CKR_DEVICE_MEMORY" });
+        let old = json!({ "reply": "failed", "error": error });
+        let mut error = received(&old, b"");
+        assert!(error.remedy().unwrap().starts_with("look up the code"));
+
+        *error.remedy_mut().unwrap() = Some("free some space".to_owned());
+        assert_eq!(json!(encode_failure(error).0), old);
     }
 
     #[test]

@@ -128,7 +128,7 @@ pub enum HsmUnwrapError {
 base::into_error!(HsmUnwrapError => |_| base::ExitKind::Hsm);
 
 impl HsmUnwrapError {
-    pub fn remedy(&self) -> Option<&'static str> {
+    pub fn remedy(&self) -> Option<&str> {
         match self {
             Self::Hsm(error) => error.remedy(),
             Self::WrongKey => Some(

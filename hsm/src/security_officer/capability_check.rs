@@ -67,7 +67,7 @@ impl SecurityOfficer {
                 level: CapabilityVerdict::Fail,
                 topic: TOPIC,
                 what,
-                remedy: Some(NO_ADMIN_SET_REMEDY),
+                remedy: Some(NO_ADMIN_SET_REMEDY.to_owned()),
             });
         }
     }

@@ -63,7 +63,7 @@ impl HsmConnectionSet {
                     clippy::let_underscore_must_use,
                     reason = "the peer may have left already"
                 )]
-                let _ = send_reply(&stream, &HsmReply::Failed { error }, &[]);
+                let _ = send_failure(&stream, error);
                 return;
             }
         };
@@ -162,7 +162,7 @@ impl HsmConnectionSet {
                         clippy::let_underscore_must_use,
                         reason = "the peer may have left already"
                     )]
-                    let _ = send_reply(stream, &HsmReply::Failed { error }, &[]);
+                    let _ = send_failure(stream, error);
                     return;
                 }
                 Err(broken) => Err(broken),
@@ -224,7 +224,8 @@ fn answer(
                 }
                 _ => tracing::warn!(doing, %error, "a request was refused or failed"),
             }
-            (HsmReply::Failed { error }, Zeroizing::default())
+            let (reply, body) = protocol::encode_failure(error);
+            (reply, body.into())
         }
     }
 }
@@ -303,6 +304,11 @@ fn perform(
             bare(HsmReply::Done {})
         }
     }
+}
+
+fn send_failure(stream: &UnixStream, error: HsmError) -> Result<(), HsmTransportError> {
+    let (reply, body) = protocol::encode_failure(error);
+    send_reply(stream, &reply, &body)
 }
 
 fn send_reply(stream: &UnixStream, reply: &HsmReply, body: &[u8]) -> Result<(), HsmTransportError> {

@@ -92,7 +92,7 @@ pub(super) fn round_trip(
         Ok(opened) if opened.as_slice() == value.as_slice() => Ok(()),
         Ok(_) | Err(GcmDecryptError::Data) => {
             let problem = "it cannot decrypt what it has just encrypted".to_owned();
-            Err(TokenCallError::SessionLost { problem })
+            Err(TokenCallError::lost_because(problem))
         }
         Err(GcmDecryptError::Token(fault)) => Err(fault),
     }

@@ -66,7 +66,7 @@ pub(super) fn put(
             "the data object {:?} reads back differently from what was written",
             label.as_str()
         );
-        return Err(TokenCallError::SessionLost { problem });
+        return Err(TokenCallError::lost_because(problem));
     }
 
     for version in earlier {

@@ -15,6 +15,7 @@ pub(super) enum TokenCallError {
     SessionLost {
         /// The call and its code: `C_EncryptInit returned CKR_OBJECT_HANDLE_INVALID`.
         problem: String,
+        remedy: Option<String>,
     },
 }
 
@@ -22,6 +23,15 @@ impl TokenCallError {
     pub(super) fn lost(error: &Error) -> Self {
         Self::SessionLost {
             problem: describe_error(error),
+            remedy: remedy_for(error),
+        }
+    }
+
+    /// A lost session that no return code has reported.
+    pub(super) fn lost_because(problem: String) -> Self {
+        Self::SessionLost {
+            problem,
+            remedy: None,
         }
     }
 
@@ -29,15 +39,17 @@ impl TokenCallError {
     pub(super) fn into_error(self, token: Option<&HsmTokenId>) -> HsmError {
         match (self, token) {
             (Self::Known(error), _) => error,
-            (Self::SessionLost { problem }, Some(token)) => HsmError::TokenRemoved {
+            (Self::SessionLost { problem, remedy }, Some(token)) => HsmError::TokenRemoved {
                 token: token.clone(),
                 problem,
+                remedy,
             },
-            (Self::SessionLost { problem }, None) => {
+            (Self::SessionLost { problem, remedy }, None) => {
                 let (call, code) = problem.split_once(" returned ").unwrap_or((&problem, "?"));
                 HsmError::Pkcs11 {
                     call: call.to_owned(),
                     code: code.to_owned(),
+                    remedy,
                 }
             }
         }
@@ -73,12 +85,56 @@ pub(super) fn to_error(error: &Error) -> HsmError {
         Error::Pkcs11(code, call) => HsmError::Pkcs11 {
             call: call_name(*call),
             code: code_name(*code),
+            remedy: remedy_for(error),
         },
         other => HsmError::Pkcs11 {
             call: "the PKCS#11 binding".to_owned(),
             code: other.to_string(),
+            remedy: None,
         },
     }
+}
+
+/// The remedy for a return code that an operator can fix.
+pub(super) fn remedy_for(error: &Error) -> Option<String> {
+    use RvError as R;
+    let Error::Pkcs11(code, call) = error else {
+        return None;
+    };
+
+    let remedy = match code {
+        R::FunctionFailed if matches!(call, Function::GenerateKeyPair) => {
+            "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration"
+        }
+        R::PinExpired | R::PinTooWeak => {
+            "the token requires a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write \
+             it to the PIN file, then `systemctl restart dta-hsm@NAME`"
+        }
+        R::UserPinNotInitialized => {
+            "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
+        }
+        R::DeviceMemory => {
+            "the token is full: use the vendor's tool to remove unused objects; on a YubiHSM2, also read out its audit log"
+        }
+        R::SessionCount => {
+            "the token has no free sessions: stop other programs that use it, or raise its limit"
+        }
+        R::TokenWriteProtected | R::SessionReadOnly => {
+            "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"
+        }
+        R::ActionProhibited | R::FunctionRejected | R::KeyFunctionNotPermitted => {
+            "the HSM's policy forbids this operation: ask its administrator to allow it for this user (docs/reference/hsm.md)"
+        }
+        R::UserAnotherAlreadyLoggedIn | R::UserTooManyTypes => {
+            "end the security officer's session in the vendor's tool"
+        }
+        R::TokenNotRecognized => {
+            "if the token is new, initialise it with the vendor's tool; otherwise check that `module` is the right \
+             library for it"
+        }
+        _ => return None,
+    };
+    Some(remedy.to_owned())
 }
 
 /// Whether the token refuses the mechanism, its parameters or the curve.

@@ -22,7 +22,7 @@ use cryptoki::session::{Session, SessionState, UserType};
 use cryptoki::slot::Slot;
 
 use super::aes_seal_key::GcmCallStyle;
-use super::error::{TokenCallError, describe_error, to_error};
+use super::error::{TokenCallError, describe_error, remedy_for, to_error};
 use super::keys::CheckedKeyCache;
 use super::pkcs11_module::Pkcs11Module;
 use crate::pin::{HsmPin, HsmPinDigest};
@@ -36,6 +36,18 @@ const BUSY_PAUSES: [Duration; 3] = [
     Duration::from_secs(6),
     Duration::from_secs(36),
 ];
+
+const NOT_OFFERED_AGAIN_REMEDY: &str = "check the PIN in `pin_file`, and the HSM's own log. Some tokens return this \
+    code for a wrong PIN, and some occasionally return it for the correct PIN. To try the PIN once more, run `systemctl \
+    restart dta-hsm@NAME` (the authority stays unlocked), or repeat the check or ceremony";
+const FINAL_TRY_REMEDY: &str = "double-check the PIN in `pin_file`, run `dta hsm check --config hsm.toml \
+    --spend-last-try` once (a correct PIN resets the count), then `systemctl restart dta-hsm@NAME`";
+const PIN_PAD_REMEDY: &str = "make the token accept a PIN from a program: on a Luna, activate the partition (a reboot or \
+    a power cut can undo that) and put the challenge secret into `pin_file` (docs/reference/hsm.md). Then run `systemctl \
+    restart dta-hsm@NAME`, or repeat the check or ceremony";
+const PIN_PAD_FINAL_TRY_REMEDY: &str = "first make the token accept a PIN from a program: on a Luna, activate the \
+    partition and put the challenge secret into `pin_file` (docs/reference/hsm.md). Only then run `dta hsm check --config \
+    hsm.toml --spend-last-try` once, and `systemctl restart dta-hsm@NAME`";
 
 /// A PIN that is held back.
 struct RefusedPin {
@@ -56,6 +68,8 @@ pub(super) struct PinLockoutGuard {
     has_offered: bool,
     /// The token has reported a wrong attempt. Until then, a clean count may only mean that it reports none.
     reports_attempts: bool,
+    /// A failed login may have cost an attempt. An expired PIN does not count, because it was right.
+    pub(super) may_have_spent_attempt: bool,
 }
 
 impl PinLockoutGuard {
@@ -72,9 +86,9 @@ impl PinLockoutGuard {
         marker: Option<&Path>,
     ) -> Result<Pkcs11UserSession, TokenCallError> {
         let has_pin_pad = module.has_pin_pad(slot);
-        let explained = |error: HsmError| {
+        let explained = |error: HsmError, tries: HsmPinState| {
             if has_pin_pad {
-                error.with_pin_pad_hint()
+                with_pin_pad_hint(error, tries)
             } else {
                 error
             }
@@ -82,8 +96,8 @@ impl PinLockoutGuard {
 
         // An earlier process died in `C_Login`. Without this check, each restart could spend another attempt.
         if !self.has_offered && marker.is_some_and(Path::exists) {
-            let error = HsmError::not_offered_again(id.clone(), "dta hsm ended inside C_Login");
-            self.hold_back(pin, explained(error), None);
+            let error = not_offered_again(id.clone(), "dta hsm ended inside C_Login");
+            self.hold_back(pin, explained(error, HsmPinState::Normal), None);
             self.has_offered = true;
         }
         self.ensure_not_refused(pin)?;
@@ -95,7 +109,8 @@ impl PinLockoutGuard {
             true => LastPinAttemptPolicy::Spare,
             false => last_attempt,
         };
-        ensure_attempt_allowed(before, last_attempt, &id).map_err(explained)?;
+        ensure_attempt_allowed(before, last_attempt, &id)
+            .map_err(|error| explained(error, before))?;
 
         let session = module.library().open_rw_session(slot)?;
         // A PIN that the token has accepted costs no attempt, so it needs no marker.
@@ -135,18 +150,27 @@ impl PinLockoutGuard {
             return Err(error.into());
         }
 
-        let error = match login_error(&failure, &id, after.unwrap_or(HsmPinState::Normal)) {
-            Some(error) if error.is_pin_refusal() => explained(error),
-            Some(error) => error,
+        let tries = after.unwrap_or(HsmPinState::Normal);
+        let error = match login_error(&failure, &id, tries) {
+            Some(error @ HsmError::PinUnusable { .. }) => error,
+            Some(error) => {
+                self.may_have_spent_attempt = true;
+                explained(error, tries)
+            }
             None if failed_before_pin_check(&failure) => return Err(failure.into()),
             // The code does not blame the PIN, but the attempt may have counted. Retrying could lock the token.
             None if !self.spent_no_attempt(pin, after) => {
-                explained(HsmError::not_offered_again(id, &describe_error(&failure)))
+                self.may_have_spent_attempt = true;
+                explained(not_offered_again(id, &describe_error(&failure)), tries)
             }
             // A Luna counts no try if nobody attends to its PED.
             None if has_pin_pad && after.is_some() => {
-                let problem = describe_error(&failure);
-                return Err(explained(HsmError::PinUnusable { token: id, problem }).into());
+                let error = HsmError::PinUnusable {
+                    token: id,
+                    problem: describe_error(&failure),
+                    remedy: None,
+                };
+                return Err(explained(error, tries).into());
             }
             None => return Err(failure.into()),
         };
@@ -211,6 +235,47 @@ impl PinLockoutGuard {
             // The token went away during the call, and a PIN that it has accepted before is not the reason.
             None => self.accepted == Some(pin.digest()),
         }
+    }
+}
+
+/// The error for a PIN that will not be offered again. `answer` is the call and its code.
+fn not_offered_again(token: HsmTokenId, answer: &str) -> HsmError {
+    HsmError::PinUnusable {
+        token,
+        problem: format!("{answer}, which may have cost a try, so the PIN is not offered again"),
+        remedy: Some(NOT_OFFERED_AGAIN_REMEDY.to_owned()),
+    }
+}
+
+/// Rewords the error of a login for a token with a PIN pad, which may refuse even the right PIN.
+pub(super) fn with_pin_pad_hint(error: HsmError, tries: HsmPinState) -> HsmError {
+    const HINT: &str = "the token has a PIN pad (PED) and may want a login there";
+    let remedy = match tries {
+        HsmPinState::FinalTry => PIN_PAD_FINAL_TRY_REMEDY,
+        _ => PIN_PAD_REMEDY,
+    };
+    let remedy = Some(remedy.to_owned());
+
+    match error {
+        HsmError::WrongPin { token, tries } => {
+            let refused = not_offered_again(token, &format!("it refused the PIN ({tries})"));
+            with_pin_pad_hint(refused, tries)
+        }
+        HsmError::PinUnusable { token, problem, .. } => HsmError::PinUnusable {
+            token,
+            problem: format!("{HINT}; {problem}"),
+            remedy,
+        },
+        HsmError::Timeout {
+            doing,
+            milliseconds,
+            ..
+        } => HsmError::Timeout {
+            doing: format!("{doing}; {HINT}"),
+            milliseconds,
+            remedy,
+        },
+        other => other,
     }
 }
 
@@ -284,6 +349,7 @@ pub(super) fn ensure_attempt_allowed(
         (HsmPinState::FinalTry, LastPinAttemptPolicy::Spare) => Err(HsmError::PinUnusable {
             token: token.clone(),
             problem: "only one attempt is left (FINAL_TRY), so the PIN was not tried".to_owned(),
+            remedy: Some(FINAL_TRY_REMEDY.to_owned()),
         }),
         _ => Ok(()),
     }
@@ -328,6 +394,7 @@ pub(super) fn login_error(
         R::PinExpired | R::UserPinNotInitialized | R::PinTooWeak => HsmError::PinUnusable {
             token,
             problem: to_error(error).to_string(),
+            remedy: remedy_for(error),
         },
         _ => return None,
     })

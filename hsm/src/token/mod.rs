@@ -35,7 +35,7 @@ use zeroize::Zeroizing;
 
 use self::data_objects::DataObjectVisibility;
 use self::error::TokenCallError;
-use self::login::{PinLockoutGuard, Pkcs11UserSession};
+use self::login::{PinLockoutGuard, Pkcs11UserSession, with_pin_pad_hint};
 use self::pkcs11_module::{Pkcs11Module, node_key_algs};
 use self::timed_mutex::{TimedMutex, TimedMutexGuard};
 use crate::config::Config;
@@ -44,7 +44,7 @@ use hsm_client::HsmError;
 use hsm_client::oaep::OaepHash;
 use hsm_client::protocol::{MAX_RANDOM_BYTES, has_disconnected};
 use hsm_client::types::{
-    HsmCiphertext, HsmNodeKey, HsmNodeKeyAlgorithm, HsmTokenId, HsmTokenInfo, KeyLabel,
+    HsmCiphertext, HsmNodeKey, HsmNodeKeyAlgorithm, HsmPinState, HsmTokenId, HsmTokenInfo, KeyLabel,
 };
 
 /// How long a caller waits for another caller's PKCS#11 call to return.
@@ -367,7 +367,7 @@ impl Pkcs11Token<'_> {
     fn queue_timeout_error(&self) -> HsmError {
         let waiting = |doing| HsmError::timeout(doing, QUEUE_TIMEOUT);
         if self.shared.is_at_pin_pad.load(Ordering::Relaxed) {
-            waiting("logging in").with_pin_pad_hint()
+            with_pin_pad_hint(waiting("logging in"), HsmPinState::Normal)
         } else {
             waiting("waiting for an earlier PKCS#11 call to return")
         }
@@ -505,9 +505,7 @@ fn mark_removed_if_seen(fault: TokenCallError, seen: Option<&HsmTokenId>) -> Tok
                 error @ (HsmError::NoSuchToken { .. } | HsmError::ModuleNotLoadable { .. }),
             ),
             Some(_),
-        ) => TokenCallError::SessionLost {
-            problem: error.to_string(),
-        },
+        ) => TokenCallError::lost_because(error.to_string()),
         (fault, _) => fault,
     }
 }

@@ -36,6 +36,7 @@ impl Pkcs11Module {
         let not_loadable = |problem: String| HsmError::ModuleNotLoadable {
             path: path.to_path_buf(),
             problem: problem.trim_end().to_owned(),
+            remedy: None,
         };
         let pkcs11 = Pkcs11::new(path).map_err(|e| not_loadable(e.to_string()))?;
 
@@ -72,7 +73,11 @@ impl Pkcs11Module {
                 let path = self.path.clone();
                 let problem = to_error(&e).to_string();
                 Err(softhsm::explain(
-                    HsmError::ModuleNotLoadable { path, problem },
+                    HsmError::ModuleNotLoadable {
+                        path,
+                        problem,
+                        remedy: None,
+                    },
                     &self.path,
                 ))
             }
@@ -188,7 +193,7 @@ impl Pkcs11Module {
         // NetHSM's module reports `unknown` whenever its request for the serial number fails, even briefly.
         if id.lacks_serial() && !description.id().lacks_serial() {
             let problem = "its serial number could not be read at the login".to_owned();
-            return Err(TokenCallError::SessionLost { problem });
+            return Err(TokenCallError::lost_because(problem));
         }
 
         let known = self.pkcs11.get_mechanism_list(slot)?;

@@ -174,7 +174,7 @@ impl SecurityOfficerToken {
         token: &HsmTokenId,
         pin: &HsmPin,
     ) -> Result<(), HsmError> {
-        self.as_user(token, pin, |login, _| {
+        self.as_user(&mut PinLockoutGuard::default(), token, pin, |login, _| {
             login.session.generate_random_slice(&mut [0; 16])?;
             keys::ensure_label_unused(&login.session, &KeyLabel::temporary()?)
         })
@@ -211,16 +211,19 @@ impl SecurityOfficerToken {
             ));
         }
 
+        let mut guard = PinLockoutGuard::default();
         if let Err(error) = session.init_pin(&user_pin.to_auth()) {
             lacks.push(format!(
                 "the security officer cannot reset the user PIN ({})",
                 describe_error(&error)
             ));
-        } else if let Err(error) = self.sign_as_user(&token, user_pin, &label) {
+        } else if let Err(error) = self.sign_as_user(&mut guard, &token, user_pin, &label) {
             // Renewing logs in again, so skip it if the token has just refused this PIN.
-            let works_again = !error.is_pin_refusal()
+            let works_again = !guard.may_have_spent_attempt
                 && self.renew_user_pin(&token, user_pin).is_ok()
-                && self.sign_as_user(&token, user_pin, &label).is_ok();
+                && self
+                    .sign_as_user(&mut PinLockoutGuard::default(), &token, user_pin, &label)
+                    .is_ok();
             let now = match works_again {
                 true => "it works again now",
                 false => "change it now with the vendor's tool",
@@ -235,11 +238,12 @@ impl SecurityOfficerToken {
 
     fn sign_as_user(
         &mut self,
+        guard: &mut PinLockoutGuard,
         token: &HsmTokenId,
         pin: &HsmPin,
         label: &KeyLabel,
     ) -> Result<(), HsmError> {
-        self.as_user(token, pin, |login, module| {
+        self.as_user(guard, token, pin, |login, module| {
             // Any key will do here, and P-256 fails less often.
             let mut algs = node_key_algs(&module.mechanisms(login.slot)?);
             algs.reverse();
@@ -271,6 +275,7 @@ impl SecurityOfficerToken {
 
     fn as_user(
         &mut self,
+        guard: &mut PinLockoutGuard,
         token: &HsmTokenId,
         pin: &HsmPin,
         work: impl FnOnce(&mut Pkcs11UserSession, &Pkcs11Module) -> Result<(), TokenCallError>,
@@ -279,13 +284,7 @@ impl SecurityOfficerToken {
         let done = self.slot(token).and_then(|slot| {
             let module = &self.module;
             let token = (slot, token.clone());
-            let mut login = PinLockoutGuard::default().log_in(
-                module,
-                token,
-                pin,
-                LastPinAttemptPolicy::Spare,
-                None,
-            )?;
+            let mut login = guard.log_in(module, token, pin, LastPinAttemptPolicy::Spare, None)?;
             work(&mut login, &self.module)
         });
         done.map_err(|fault| fault.into_error(Some(token)))

@@ -8,6 +8,8 @@ use base::files::low_level::entries;
 use hsm_client::HsmError;
 
 const DEFAULT_CONFIGS: [&str; 2] = ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.conf"];
+const UNREADABLE_REMEDY: &str = "if that is this D-TA's token, its keys are still there: make the user of `dta hsm` the \
+    owner of the token's folder with `chown -R`. Otherwise correct `token_label` in hsm.toml";
 
 /// Adds the cause to `error` if the module is SoftHSM2, and this user may not open some of its tokens' files.
 pub(super) fn explain(error: HsmError, module: &Path) -> HsmError {
@@ -31,14 +33,13 @@ pub(super) fn explain(error: HsmError, module: &Path) -> HsmError {
         other => return other,
     };
 
-    // An older authority could not parse a new kind of error.
     HsmError::ModuleNotLoadable {
         path: module.to_owned(),
         problem: format!(
-            "{seen}; {} belongs to {owner}, {}",
-            unreadable.display(),
-            HsmError::UNREADABLE_FILE_TEXT
+            "{seen}; {} belongs to {owner}, and this user cannot open it",
+            unreadable.display()
         ),
+        remedy: Some(UNREADABLE_REMEDY.to_owned()),
     }
 }
 

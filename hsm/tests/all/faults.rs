@@ -228,7 +228,8 @@ fn a_token_removed_at_run_time_is_said_and_works_again_when_it_is_back() {
     assert!(removed(client.sign("node-1", b"x").unwrap_err()));
     assert!(removed(client.token_info().unwrap_err()));
     assert!(removed(client.create_seal_key("seal-2").unwrap_err()));
-    let remedy = client.token_info().unwrap_err().remedy().unwrap();
+    let error = client.token_info().unwrap_err();
+    let remedy = error.remedy().unwrap();
     assert!(remedy.contains("plug the token back in"), "{remedy}");
     // A library that cannot write its files returns the same codes.
     assert!(remedy.contains("ReadWritePaths"), "{remedy}");

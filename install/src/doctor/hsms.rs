@@ -43,13 +43,7 @@ impl InstanceChecker<'_> {
         };
 
         let explained = |error: HsmError| {
-            let is_the_pin = matches!(
-                error,
-                HsmError::PinFile { .. }
-                    | HsmError::WrongPin { .. }
-                    | HsmError::PinLocked { .. }
-                    | HsmError::PinUnusable { .. }
-            );
+            let is_the_pin = error.is_about_user_pin();
             let error = base::Error::from(error);
             let remedy = match error.remedy() {
                 _ if is_the_pin || self.user(ServerRole::Hsm).is_none() => return error,

@@ -119,12 +119,11 @@ fn escape_controls(text: &str) -> String {
 
 fn failure_error(instance: &Instance, report: &ProbeReport) -> Error {
     let cause = report.result.as_ref().and_then(|it| it.as_ref().err());
-    let is_token_unreadable = matches!(cause, Some(HsmError::ModuleNotLoadable { problem, .. })
-        if problem.ends_with(HsmError::UNREADABLE_FILE_TEXT));
-    // The usual remedies are about hsm.toml, which `dta init` writes only later.
+    // Most other remedies are about hsm.toml, which `dta init` writes only later.
+    let is_about_library = matches!(cause, Some(HsmError::ModuleNotLoadable { .. }));
     let usual = cause.and_then(HsmError::remedy);
     let mut remedy = usual
-        .filter(|_| is_token_unreadable || instance.has_role(ServerRole::Hsm))
+        .filter(|_| is_about_library || instance.has_role(ServerRole::Hsm))
         .unwrap_or("check the library's path and the token's label")
         .to_owned();
 

@@ -95,9 +95,8 @@ fn an_activated_partition_serves_without_an_admin_set_and_status_says_when_that_
     // The Luna reboots.
     rig.write("hsm/activated", "");
     let refused = rig.log_in_again();
-    // A process of 0.5.0 reads this variant, and would refuse a new one.
+    // An authority of 0.10.0 reads this variant, and would refuse a new one.
     assert!(matches!(refused, HsmError::PinUnusable { .. }), "{refused}");
-    assert!(refused.is_pin_refusal());
     rig.assert_pin_withheld();
     let wanted = [CAUSE, REMEDY, "systemctl restart dta-hsm@NAME"];
     assert_output(&rig.run(&["status"]), 5, &wanted);
