@@ -3,7 +3,7 @@
 # dta.deb and dta-holder.html. The programs are not optimised, so do not measure them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-version=0.9.0 release=b27a60e
+version=0.10.0 release=18871cb
 target=$PWD/target/release-$version
 [ ! -e "$target/dta.deb" ] || exit 0
 

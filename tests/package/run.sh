@@ -21,7 +21,7 @@ if [ "${1:-install}" = install ]; then
   tests/package/tutorial.sh "$work/debian"
   tests/package/production.sh "$work/debian"
   tests/package/year.sh "$work/debian"
-  tests/package/upgrade.sh "$work/debian" target/release-0.9.0/dta.deb
+  tests/package/upgrade.sh "$work/debian" target/release-0.10.0/dta.deb
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
 [Unit]
 SuccessAction=exit

@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use base::error::{conflict, error_chain};
+use base::error::error_chain;
 use base::{Error, ExitKind, Result};
 use cli_support::Instance;
 use cli_support::operator_client::{OperatorSocketArgs, problem_error};
@@ -12,7 +12,6 @@ use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::operator::{DestroyedKey, KeyPendingDestruction, OperatorOp, StatusReport};
 use quorum::Manifest;
 use serde::de::IgnoredAny;
-use wire::ProblemType;
 
 /// Backs an instance up, and copies its folder off-site. The program sets this at its start, because the crate that
 /// knows backup folders depends on this one.
@@ -103,22 +102,11 @@ impl OffSiteArgs {
 
     /// Proves that the off-site backup works and is current. Call it just before the commit.
     pub(super) fn clear_commit(self, socket: &OperatorSocketArgs) -> Result<CommitClearance> {
-        // An authority of release 0.9.0 knows no waiver, and destroys the key at once.
-        let checked = socket.try_call::<IgnoredAny>(OperatorOp::OffSiteCheck { max_age: None })?;
-        let keeps_keys = !checked.is_err_and(|problem| problem.kind() == ProblemType::Malformed);
         if self.without_off_site_backup {
-            return Ok(CommitClearance {
-                is_waived: keeps_keys,
-            });
+            return Ok(CommitClearance { is_waived: true });
         }
 
-        let copied = if keeps_keys {
-            copy_off_site(socket)
-        } else {
-            Err(conflict("the running authority is of an earlier release, which does not wait for that backup")
-                .remedy_is("restart the authority, and have the holders unlock it"))
-        };
-        copied.map_err(|error| {
+        copy_off_site(socket).map_err(|error| {
             let remedy = format!(
                 "{}. To go on without an off-site backup, pass --without-off-site-backup",
                 error.remedy().unwrap_or("see `dta doctor`")
@@ -256,7 +244,7 @@ mod tests {
 
     use serde_json::{Value, json};
     use tempfile::TempDir;
-    use wire::Problem;
+    use wire::{Problem, ProblemType};
 
     use super::*;
 
@@ -302,25 +290,5 @@ mod tests {
             "the copy is too old",
         );
         await_copy(&socket, OffSiteCopier::Timer, TIMER_TIMEOUT).unwrap();
-    }
-
-    #[test]
-    fn an_authority_that_would_destroy_the_key_at_once_commits_only_under_the_waiver() {
-        // Release 0.9.0 cannot parse the question about the off-site backup.
-        let (socket, _directory) = serve(|request| match request.contains(r#""status""#) {
-            true => Ok(json!({ "version": "0.9.0" })),
-            false => Err(Problem::new(ProblemType::Malformed, "unknown variant")),
-        });
-
-        let refused = OffSiteArgs::default().clear_commit(&socket);
-        test_support::assert_refused(
-            refused.map_err(|error| error_chain(&error)),
-            "the running authority is of an earlier release",
-        );
-
-        let waiver = OffSiteArgs {
-            without_off_site_backup: true,
-        };
-        assert!(!waiver.clear_commit(&socket).unwrap().is_waived);
     }
 }

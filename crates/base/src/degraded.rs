@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// One condition that holds right now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "DegradedReportJson", into = "DegradedReportJson")]
+#[serde(into = "DegradedReportJson")]
 pub struct DegradedReport {
     /// The machine-readable name, such as `state-damaged`. It is a metric's label, so it names nobody.
     pub condition: String,
@@ -79,12 +79,12 @@ impl DegradedLevel {
 }
 
 /// A report on a socket, and in the output of `--json`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct DegradedReportJson {
     condition: String,
     level: DegradedLevel,
     message: String,
-    summary: Option<String>,
+    summary: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<String>,
     remedy: String,
@@ -96,27 +96,9 @@ impl From<DegradedReport> for DegradedReportJson {
             message: report.message(),
             condition: report.condition,
             level: report.level,
-            summary: Some(report.summary),
+            summary: report.summary,
             cause: report.cause,
             remedy: report.remedy,
-        }
-    }
-}
-
-impl From<DegradedReportJson> for DegradedReport {
-    fn from(json: DegradedReportJson) -> Self {
-        let (summary, cause) = match json.summary {
-            Some(summary) => (summary, json.cause),
-            // A server of release 0.9.0 sends only the message, which may name a path.
-            None => (json.condition.clone(), Some(json.message)),
-        };
-
-        Self {
-            condition: json.condition,
-            level: json.level,
-            summary,
-            cause,
-            remedy: json.remedy,
         }
     }
 }
@@ -141,14 +123,5 @@ mod tests {
             })
         );
         assert_eq!(DegradedReport::deserialize(sent).unwrap(), report);
-    }
-
-    #[test]
-    fn a_message_without_a_summary_becomes_the_cause() {
-        let sent = json!({ "condition": "any", "level": "warn", "message": "/a/path is lost", "remedy": "fix it" });
-
-        let report = DegradedReport::deserialize(sent).unwrap();
-        assert_eq!(report.summary, "any");
-        assert_eq!(report.message(), "any: /a/path is lost");
     }
 }

@@ -3,7 +3,7 @@
 use crate::{Error, ExitKind};
 
 /// The release from which a running system upgrades.
-pub const OLDEST_PEER: &str = "0.9.0";
+pub const OLDEST_PEER: &str = "0.10.0";
 
 /// Whether a process that reports this version is [`OLDEST_PEER`] or later. Text after the numbers does not count.
 pub fn is_supported_peer(version: &str) -> bool {
@@ -31,16 +31,15 @@ mod tests {
     #[test]
     fn versions_compare_by_their_numbers() {
         for version in [
-            "0.9.0",
-            "0.9.0 (b27a60e)",
-            "0.9.1",
             "0.10.0",
+            "0.10.0 (18871cb)",
+            "0.10.1",
             "0.10.0-rc1",
             "1.0.0",
         ] {
             assert!(is_supported_peer(version), "{version}");
         }
-        for version in ["0.8.0", "0.8.99 (0123456)", "0.1.0", "unknown", ""] {
+        for version in ["0.9.0", "0.9.99 (0123456)", "0.1.0", "unknown", ""] {
             assert!(!is_supported_peer(version), "{version}");
         }
     }

@@ -454,19 +454,24 @@ mod tests {
 
     #[test]
     fn an_authority_before_the_oldest_peer_is_refused_and_gets_no_operation() {
-        let (result, operations) = lock_twice("0.8.0");
+        let (result, operations) = lock_twice("0.9.0");
         let error = result.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the authority runs a release before 0.9.0, which this release cannot work with"
+            "the authority runs a release before 0.10.0, which this release cannot work with"
         );
-        assert!(error.remedy().unwrap().starts_with("install release 0.9.0"));
+        assert!(
+            error
+                .remedy()
+                .unwrap()
+                .starts_with("install release 0.10.0")
+        );
         assert_eq!(operations, [OperatorOp::Status {}, OperatorOp::Status {}]);
     }
 
     #[test]
     fn a_supported_authority_is_asked_for_its_version_once() {
-        let (result, operations) = lock_twice("0.9.0");
+        let (result, operations) = lock_twice("0.10.0");
         result.unwrap();
         assert_eq!(
             operations,

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base::config::{ConfigParseError, field_names};
 use base::{Error, ExitKind};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Open files other than public connections: listeners, the link, scrapes, certificates.
@@ -171,7 +171,7 @@ impl TryFrom<SocketAddr> for LoopbackAddr {
 }
 
 /// A number from 1 to `MOST`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32")]
 pub struct UpTo<const MOST: u32>(u32);
 

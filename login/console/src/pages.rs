@@ -622,7 +622,7 @@ fn session_place(session: &SessionView) -> String {
 
 /// The device on which the session's PIN was typed.
 fn session_device(session: &SessionView, owner: &UserView) -> String {
-    let device = (owner.devices.iter()).find(|one| Some(one.identity) == session.device_id);
+    let device = (owner.devices.iter()).find(|one| one.identity == session.device_id);
     device.map_or_else(|| session.device.clone(), device_name)
 }
 

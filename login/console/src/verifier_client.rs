@@ -11,7 +11,7 @@ use login::SecretText;
 use login_server::verifier::help_desk::{
     CHANGE_ID_HEADER, HelpDeskRequest, HelpDeskRequestBody, NEEDS_PIN_STATUS,
 };
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use server_support::http::exchange;
 use tokio::net::UnixStream;
 
@@ -67,7 +67,6 @@ impl VerifierClient {
 
         let sent = HelpDeskRequestBody {
             order: help_desk_request,
-            help_desk: IgnoredAny,
         };
         let mut request = Request::post("/").header(AUTHORIZATION, format!("Bearer {}", token.0));
         if let Some(id) = change_id {

@@ -97,9 +97,7 @@ pub struct SessionView {
     pub name: Option<String>,
     /// The label of the device on which the PIN was typed.
     pub device: String,
-    /// That device's identity. A verifier of 0.9.0 gives none.
-    #[serde(default)]
-    pub device_id: Option<DeviceId>,
+    pub device_id: DeviceId,
     pub began: Seconds,
     /// When it last got a code or a token.
     pub last_used: Seconds,

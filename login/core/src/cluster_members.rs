@@ -11,11 +11,21 @@ use crate::name_normalisation::shorten;
 /// Stands in a report's `release` once its verifier has stopped.
 pub(crate) const STOPPED: &str = "stopped";
 
+/// What this release's verifier can do. Raise it for a feature that may turn on only when every verifier has it.
+///
+/// - 0: release 0.10.0.
+/// - 1: reports `values`.
+pub const FEATURE_LEVEL: u32 = 1;
+
 /// What a verifier tells the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VerifierDetails {
-    /// A digest of each setting that must be the same on all machines.
+    /// Its release's [`FEATURE_LEVEL`].
+    pub features: u32,
+    /// Each setting that must be the same on all machines, as a digest of its canonical JSON.
+    pub values: BTreeMap<String, String>,
+    /// The same settings, as the digests that a verifier of 0.10.0 compares.
     pub settings: BTreeMap<String, String>,
     /// A digest of its `[[app]]` tables, which need not be.
     pub tables: String,
@@ -23,14 +33,33 @@ pub struct VerifierDetails {
     pub since: Seconds,
     /// Why the verifier is not serving.
     pub reason: Option<String>,
-    /// Always true. Without it, a verifier of 0.9.0 cannot tell whether an unknown request to a D-TA was this one's.
-    pub keeps_notes: bool,
-    /// Always true. Without it, a verifier of 0.9.0 accepts login ids and approvals by their MAC alone.
-    pub checks_packed: bool,
-    /// Whether the verifier gives each of its restrictions a generation, by which the others' anchors learn of it.
-    pub numbers_restrictions: bool,
-    /// Whether the verifier updates the stored sizes of groups when it changes a user.
-    pub keeps_group_sizes: bool,
+}
+
+impl VerifierDetails {
+    /// The settings in which two verifiers differ. One that only a later release has does not count.
+    pub fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a str> {
+        let (own, others, keys) = match self.features.min(other.features) {
+            0 => {
+                let keys = self.settings.keys().chain(other.settings.keys());
+                (&self.settings, &other.settings, BTreeSet::from_iter(keys))
+            }
+            _ => {
+                let keys = self
+                    .values
+                    .keys()
+                    .filter(|key| other.values.contains_key(*key));
+                (&self.values, &other.values, BTreeSet::from_iter(keys))
+            }
+        };
+
+        (keys.into_iter().map(String::as_str))
+            .filter(|key| own.get(*key) != others.get(*key))
+            .collect()
+    }
+
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        self.differences(other).is_empty()
+    }
 }
 
 /// A verifier, as it last reported.
@@ -78,7 +107,7 @@ pub(crate) fn mark_outliers(members: &mut [ClusterMember]) {
         let alike = || {
             members
                 .iter()
-                .filter(|other| other.settings == one.settings)
+                .filter(|other| other.details.agrees_with(&one.details))
         };
         let serving = alike().filter(|other| other.reason.is_none()).count();
         (serving, alike().count(), Reverse(one.details.since))
@@ -87,15 +116,49 @@ pub(crate) fn mark_outliers(members: &mut [ClusterMember]) {
         return;
     };
 
-    for one in members
-        .iter_mut()
-        .filter(|one| one.settings != norm.settings)
-    {
-        let own = &one.details.settings;
-        let usual = &norm.details.settings;
-        let keys = BTreeSet::from_iter(own.keys().chain(usual.keys())).into_iter();
-        one.differs_in = (keys.filter(|key| own.get(*key) != usual.get(*key)))
-            .map(|key| shorten(key))
-            .collect();
+    for one in members {
+        let keys = one.details.differences(&norm.details);
+        one.differs_in = keys.into_iter().map(shorten).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn details(report: Value) -> VerifierDetails {
+        serde_json::from_value(report).unwrap()
+    }
+
+    #[test]
+    fn verifiers_compare_the_settings_that_both_report() {
+        let own =
+            details(json!({ "features": 1, "values": { "a": "1" }, "settings": { "a": "x" } }));
+
+        for (other, expected) in [
+            (
+                json!({ "features": 2, "values": { "a": "1", "new": "1" } }),
+                &[][..],
+            ),
+            (
+                json!({ "features": 2, "values": { "a": "2", "new": "1" } }),
+                &["a"],
+            ),
+            (
+                json!({ "settings": { "a": "x" }, "keeps_notes": true }),
+                &[],
+            ),
+            (
+                json!({ "settings": { "a": "y", "app": "x" } }),
+                &["a", "app"],
+            ),
+            (json!({}), &["a"]),
+        ] {
+            let other = details(other);
+            assert_eq!(own.differences(&other), expected);
+            assert_eq!(other.differences(&own), expected);
+        }
     }
 }

@@ -118,7 +118,7 @@ impl<'a> LoginContext<'a> {
         let members = self.recent_cluster_members()?;
         let keep_events = if members
             .iter()
-            .all(|one| one.settings == members[0].settings)
+            .all(|one| one.details.agrees_with(&members[0].details))
         {
             self.settings.event_retention
         } else {

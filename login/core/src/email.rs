@@ -28,7 +28,7 @@ pub struct EmailMessage {
 }
 
 /// `ADDRESS` or `NAME <ADDRESS>`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Sender {
     name: Option<String>,

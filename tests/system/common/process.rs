@@ -21,7 +21,7 @@ pub fn dta() -> &'static Path {
 }
 
 /// The folder in which `packaging/scripts/last-release.sh` builds the release before this one.
-pub const LAST_RELEASE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/release-0.9.0");
+pub const LAST_RELEASE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/release-0.10.0");
 
 /// That release's `dta`.
 pub fn last_release() -> PathBuf {

@@ -102,8 +102,9 @@ impl RunningSystem {
         let redirects = console_ports.map(|port| format!(" --redirect http://localhost:{port}/"));
         instance.add_app(&format!("console --public{}", redirects.concat()));
 
-        // The release's page asks for `require_proof` before the first verifier is upgraded.
-        let keys = "require_proof = true\n[help_desk]\ngroup = 'desk'\nadmin_group = 'staff'";
+        // Both releases must give these settings the same digests.
+        let keys =
+            "phone_networks = ['127.0.0.0/8']\n[help_desk]\ngroup = 'desk'\nadmin_group = 'staff'";
         instance.configure("verifier", keys);
         instance.configure("portal", "requests_per_minute = 1000000");
         instance.start_verifier();

@@ -462,22 +462,22 @@ fn a_verifier_does_not_start_beside_one_before_the_oldest_peer() {
 
     // This machine's own predecessor is no obstacle, even if it was killed.
     let sql = |instance: &LoginInstance, text| instance.cluster().sql("login", text);
-    sql(&instance, "UPDATE verifier SET release = '0.8.0 (e58d71c)'");
+    sql(&instance, "UPDATE verifier SET release = '0.9.0 (b27a60e)'");
     instance.start_verifier();
 
     instance.verifier = None;
     sql(
         &instance,
-        "UPDATE verifier SET release = '0.8.0 (e58d71c)', name = 'old'",
+        "UPDATE verifier SET release = '0.9.0 (b27a60e)', name = 'old'",
     );
     let refusal = instance
         .run(&format!("verifier --config {ETC}/verifier.toml"))
         .failed(4);
     assert_contains(
         &refusal,
-        "the verifier old, which has used this database in the last three minutes, runs a release before 0.9.0",
+        "the verifier old, which has used this database in the last three minutes, runs a release before 0.10.0",
     );
-    assert_contains(&refusal, "install release 0.9.0");
+    assert_contains(&refusal, "install release 0.10.0");
 
     sql(&instance, "UPDATE verifier SET seen_at = seen_at - 180");
     instance.start_verifier();

@@ -40,7 +40,7 @@ fn post(
         uid.map(|uid| format!("setpriv --reuid {uid} --regid {uid} --clear-groups")),
     );
     let line = format!(
-        "{user} curl -qs --noproxy * -w :%{{http_code}} --unix-socket {socket} --oauth2-bearer {token} -d {body} http://localhost/"
+        "{user} curl -qs --noproxy * -w :%{{http_code}} --unix-socket {socket} --oauth2-bearer {token} -H idempotency-key:one -d {body} http://localhost/"
     );
     let output = instance
         .command("env", &line)
@@ -126,7 +126,7 @@ fn the_consoles_socket_shows_nothing_beyond_the_role_that_the_verifier_knows() {
         (
             token,
             json!({ "order": { "administer": "apps" }, "help_desk": claimed }),
-            "only an administrator can do this:409",
+            "after an upgrade:500",
         ),
     ] {
         let answer = post(&instance, None, "console.sock", token, &sent);

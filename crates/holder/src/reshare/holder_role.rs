@@ -33,9 +33,6 @@ use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
 pub const EARLIER_ONE_TIME_KEY_WARNING: &str = "The share was encrypted to a one-time key that your key file signed. If you have not answered this reshare \
     before, somebody else has your key file: have the reshare aborted.";
 
-const UNMARKED_SET_ID_WARNING: &str = "This D-TA runs an earlier release, so your new share cannot be used to verify the next manifest. Write down the \
-    manifest's fingerprint, and keep it with your share.";
-
 const FINGERPRINT_INSTRUCTIONS: &str = "A name in the plan does not prove who owns the key listed with it. Get each person's six-word fingerprint by \
     hearing them read it out, or from your card if you wrote it there. Never accept it from the operator, a message \
     or the plan. If you do not know somebody, cancel.";
@@ -427,13 +424,6 @@ impl Signable for ReshareRole<'_> {
         lines.push(ReviewLine::hash("plan     ", plan.hash.as_bytes()));
 
         lines.extend(self.verified.changes());
-        if !new.set_id().is_marked() && !self.new_slots.is_empty() {
-            lines.push(ReviewLine::note(UNMARKED_SET_ID_WARNING));
-            lines.push(ReviewLine::hash(
-                "next     ",
-                reviewed.manifest().hash().as_bytes(),
-            ));
-        }
 
         // On a small screen, the notes have scrolled away by now.
         lines.push(ReviewLine::text(

@@ -65,6 +65,13 @@ pub fn verify_proposal<P: ChangePlan>(
     plan.check_against(current)?;
     VerifiedApprovals::check_numbered(plan, unverified.approvals)?;
     plan.check_successor(&proposal.manifest, current)?;
+
+    // A stored set may have an unmarked id. A new one would leave its holders unable to verify the manifest.
+    let set = &proposal.manifest.unlock;
+    if set.epoch() != current.unlock.epoch() && !set.set_id().is_marked() {
+        let (set_id, epoch) = (set.set_id(), set.epoch());
+        return Err(ManifestNotPinned { set_id, epoch }.into());
+    }
     Ok(VerifiedProposal(unverified))
 }
 

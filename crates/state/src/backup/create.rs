@@ -76,7 +76,7 @@ impl StateDir {
         });
 
         let document = document.to_bytes();
-        let sha256 = hash(super::version_line(&document), &document);
+        let sha256 = hash(super::VERSION_LINE, &document);
         let trailer = BackupTrailer {
             sha256,
             mac: self.backup_key(key)?.derive_mac_key(&masters).mac(&sha256),

@@ -38,12 +38,15 @@ use crate::sealing_key::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: SignaturePurpose = SignaturePurpose::new("dta backup v1");
+/// Version 2 allows threshold shares, version 3 their split orders, and version 4 a revocation's requested day.
 const VERSION_LINES: [&[u8]; 4] = [
     b"dta backup v1",
     b"dta backup v2",
     b"dta backup v3",
-    b"dta backup v4",
+    VERSION_LINE,
 ];
+/// The first line of a new backup.
+const VERSION_LINE: &[u8] = b"dta backup v4";
 /// The maximum size of a backup file. Beyond [`FULL_REGISTRY_LEN`], it has room for the manifests and for all the
 /// revocations that a D-TA accepts, so that no customer can make a backup impossible.
 pub const MAX_BACKUP_LEN: usize = 120 * 1024 * 1024;
@@ -256,21 +259,6 @@ pub(crate) fn open_masters<E>(
 ) -> Result<Vec<MasterSecret>, E> {
     let served = registry.master_keys().filter(|master| master.is_served());
     served.map(open).collect()
-}
-
-/// The first line to write: the lowest version that can hold the document. Version 2 allows threshold shares, version 3
-/// their split orders, and version 4 a revocation's requested day.
-///
-/// Release 0.9.0 refuses a higher version than the document needs, and a recovery stick may still have that release.
-fn version_line(document: &[u8]) -> &'static [u8] {
-    // Rows are JSON inside JSON strings, and no other row has members of these names.
-    let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);
-    match has(br#",\"part\":{"#) {
-        _ if has(br#",\"requested\":"#) => VERSION_LINES[3],
-        true if has(br#",\"order\":{"#) => VERSION_LINES[2],
-        true => VERSION_LINES[1],
-        false => VERSION_LINES[0],
-    }
 }
 
 /// SHA-256 of the first two lines.

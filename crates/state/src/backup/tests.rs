@@ -114,14 +114,13 @@ fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
 }
 
 #[test]
-fn only_a_backup_with_a_threshold_share_has_version_2_and_it_opens_and_restores() {
+fn a_backup_with_a_threshold_share_opens_and_restores() {
     let BackupFixture {
         world,
         mut state,
-        backup,
         directory,
+        ..
     } = backed();
-    assert!(backup.to_bytes().starts_with(b"dta backup v1\n"));
     let key = world.key();
     let bank = "bank".parse().unwrap();
     let given = (
@@ -132,18 +131,18 @@ fn only_a_backup_with_a_threshold_share_has_version_2_and_it_opens_and_restores(
     added.unwrap();
     let registry = state.unlock(&key).unwrap();
     let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
-    assert!(text.starts_with("dta backup v2\n"));
+    assert!(text.starts_with("dta backup v4\n"));
 
     let read = StateBackup::parse(text.as_bytes()).unwrap();
     assert_eq!(read.decrypt(&key).unwrap(), registry);
     let restored = StateDir::restore(&directory.path().join("restored"), &read).unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), registry);
-    let relabelled = StateBackup::parse(text.replacen("v2", "v1", 1).as_bytes());
+    let relabelled = StateBackup::parse(text.replacen("v4", "v1", 1).as_bytes());
     assert!(matches!(relabelled, Err(BackupError::Damaged)));
 }
 
 #[test]
-fn a_threshold_share_with_its_proposal_raises_the_version_of_its_backups() {
+fn a_backup_with_a_splits_proposal_or_a_dated_revocation_restores() {
     let BackupFixture {
         world,
         mut state,
@@ -170,7 +169,6 @@ fn a_threshold_share_with_its_proposal_raises_the_version_of_its_backups() {
         .add_threshold_share(&key, &bank, mpin::Suite::Ro, given, Some(&order), now())
         .unwrap();
     let backup = make(&world, &state);
-    assert!(backup.to_bytes().starts_with(b"dta backup v3\n"));
     let (document, trailer) = backup.lines();
     assert_eq!(
         StateBackup::join_lines(document, trailer),
@@ -191,7 +189,6 @@ fn a_threshold_share_with_its_proposal_raises_the_version_of_its_backups() {
         .step(&bank, [2; 32], Some(dated));
     state.change_revocation(&key, &step).unwrap();
     let backup = make(&world, &state);
-    assert!(backup.to_bytes().starts_with(b"dta backup v4\n"));
     let restored = StateDir::restore(&directory.path().join("dated"), &backup).unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), state.unlock(&key).unwrap());
 }

@@ -78,14 +78,11 @@ mod tests {
                     "condition": "any", "level": "warn", "message": "it has failed: /a/path",
                     "summary": "it has failed", "cause": "/a/path", "remedy": "",
                 },
-                { "condition": "without-summary", "level": "warn", "message": "/a/path is lost", "remedy": "" },
             ],
         });
         let shown = list(&serde_json::from_value(status).expect("a status")).into_string();
         assert!(
-            shown.contains("it has failed")
-                && shown.contains("without-summary")
-                && !shown.contains("/a/path"),
+            shown.contains("it has failed") && !shown.contains("/a/path"),
             "{shown}"
         );
     }

@@ -17,7 +17,7 @@ const MAX_SUGGESTIONS: usize = 3;
 impl LoginContext<'_> {
     /// Each group that somebody has, with the number of its members.
     pub fn groups(&self) -> Result<BTreeMap<String, u32>> {
-        self.store.group_sizes(self.now)
+        self.store.group_sizes()
     }
 
     /// Up to `limit` of the members who match the search for `text`, after the first `skip`, sorted by name.

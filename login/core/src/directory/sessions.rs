@@ -51,7 +51,7 @@ impl LoginContext<'_> {
                 name: app.and_then(|app| app.name.clone()),
                 application: activity.client,
                 device: device.map(|one| one.label.clone()).unwrap_or_default(),
-                device_id: Some(activity.device),
+                device_id: activity.device,
                 began: activity.began,
                 last_used: activity
                     .last_used

@@ -49,16 +49,19 @@ impl From<&Invitation> for ChangeReceipt {
     }
 }
 
+impl<'a> MemberCredentials<'a> {
+    fn require_change_id(self) -> Result<&'a SecretText> {
+        (self.change_id).ok_or_else(|| Error::Mistake("the change has no id".to_owned()))
+    }
+}
+
 impl LoginContext<'_> {
     /// The receipt of this member's change with the id in `credentials`. `None` if that change has not been made.
     pub fn change_receipt(
         &self,
         credentials: MemberCredentials<'_>,
     ) -> Result<Option<ChangeReceipt>> {
-        let Some(id) = credentials.change_id else {
-            return Ok(None);
-        };
-
+        let id = credentials.require_change_id()?;
         self.with_member(credentials, None, |member| {
             let member = member.user().id.to_string();
             let Some(made) = self.find_receipt(&["change", &member, &id.0], id)? else {
@@ -76,10 +79,7 @@ impl LoginContext<'_> {
         credentials: MemberCredentials<'_>,
         receipt: &ChangeReceipt,
     ) -> Result<()> {
-        let Some(id) = credentials.change_id else {
-            return Ok(());
-        };
-
+        let id = credentials.require_change_id()?;
         let member = member.user().id.to_string();
         let name = ["change", &member, &id.0];
         if self.find_receipt::<ChangeReceipt>(&name, id)?.is_some() {

@@ -25,7 +25,7 @@ pub(super) const INVITATION_LIFETIME: Seconds = 72 * HOUR;
 pub struct MemberCredentials<'a> {
     pub desk: &'a HelpDesk,
     pub token: &'a SecretText,
-    /// The id of the change that the request makes or asks about. A console of 0.9.0 gives none.
+    /// The id of the change that the request makes or asks about. A request that only reads has none.
     pub change_id: Option<&'a SecretText>,
 }
 

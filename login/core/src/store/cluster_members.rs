@@ -33,6 +33,11 @@ impl JobLease {
 
 impl LoginStore<'_> {
     pub(crate) fn save_heartbeat(&self, member: &ClusterMember) -> Result<()> {
+        // Without these, a verifier of 0.10.0 takes this one for 0.9.0, and halts after a harmless loss of commits.
+        let mut details = serde_json::json!(member.details);
+        details["numbers_restrictions"] = true.into();
+        details["keeps_group_sizes"] = true.into();
+
         let sql = "INSERT INTO verifier VALUES (?1, ?2, ?3, ?4, ?5)
                    ON CONFLICT (name) DO UPDATE SET release = ?2, settings = ?3, seen_at = ?4, details = ?5";
         self.run(
@@ -42,7 +47,7 @@ impl LoginStore<'_> {
                 &member.release,
                 &member.settings,
                 &member.seen_at,
-                &serde_json::json!(member.details).to_string(),
+                &details.to_string(),
             ],
         )
     }

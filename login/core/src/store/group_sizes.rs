@@ -3,7 +3,7 @@
 //! Gain: a warning about a group, and the list of groups, need not read every user.
 //!
 //! Invariant: the transaction that changes a user's groups also changes their sizes. Nobody is admitted or refused by a
-//! size. A verifier of 0.9.0 leaves the sizes alone, so each start counts again.
+//! size. A database of 0.9.0 or earlier has no sizes, so each start counts again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::{KEYS_PER_STATEMENT, LoginStore, in_clause};
 use crate::ids::UserId;
 use crate::name_normalisation::normalise_group;
 use crate::records::{InstanceValue, User};
-use crate::{Error, Result, Seconds};
+use crate::{Error, Result};
 
 const ROW_PREFIX: &str = "group:";
 /// Unlike other locks, this one comes after the users' locks. No transaction locks another user once it has it.
@@ -32,31 +32,13 @@ impl MemberCounts {
 }
 
 impl LoginStore<'_> {
-    /// Each group that somebody has, with the number of its members.
-    pub(crate) fn group_sizes(&self, now: Seconds) -> Result<BTreeMap<String, u32>> {
-        if !self.has_verifier_without_group_sizes(now)? {
-            return self.stored_group_sizes();
-        }
-
-        let counted = self.count_members()?.0.into_iter();
-        Ok(counted
-            .map(|(group, count)| (group, count.try_into().unwrap_or(u32::MAX)))
-            .collect())
-    }
-
-    /// Whether the stored sizes may miss what another verifier is doing.
-    pub(super) fn has_verifier_without_group_sizes(&self, now: Seconds) -> Result<bool> {
-        let members = self.cluster_members(now)?;
-        Ok(members.iter().any(|one| !one.details.keeps_group_sizes))
-    }
-
     /// Corrects the stored sizes. This reads every user.
     pub(super) fn recount_groups(&self) -> Result<()> {
         self.atomically(|| {
             self.lock(SIZES_LOCK)?;
 
             let mut errors = self.count_members()?;
-            for (group, size) in self.stored_group_sizes()? {
+            for (group, size) in self.group_sizes()? {
                 *errors.0.entry(group).or_default() -= i64::from(size);
             }
             self.resize_groups(errors)
@@ -110,7 +92,8 @@ impl LoginStore<'_> {
             .try_for_each(|rows| self.put_all(rows))
     }
 
-    fn stored_group_sizes(&self) -> Result<BTreeMap<String, u32>> {
+    /// Each group that somebody has, with the number of its members.
+    pub(crate) fn group_sizes(&self) -> Result<BTreeMap<String, u32>> {
         let mut sizes = BTreeMap::new();
         for row in self.select::<InstanceValue>("WHERE substr(name, 1, 6) = 'group:'", &[])? {
             if let Some(group) = row.name.strip_prefix(ROW_PREFIX).map(str::to_owned) {

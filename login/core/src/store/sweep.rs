@@ -44,11 +44,6 @@ impl LoginStore<'_> {
             &[&(now - HEARTBEAT_TIMEOUT)],
         )?;
 
-        // The last verifier that leaves the sizes alone may be stopped for good, so that no start corrects them.
-        if self.has_verifier_without_group_sizes(now)? {
-            self.recount_groups()?;
-        }
-
         if let Some(confirmed) = self.confirmed_time(now) {
             self.sweep_lasting(confirmed, keep_events)?;
         }

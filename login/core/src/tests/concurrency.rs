@@ -255,17 +255,17 @@ fn a_verifier_before_the_oldest_peer_counts_only_while_it_runs() {
     };
     let outdated = || fixture.login().outdated_verifier().unwrap();
 
-    report("one", "0.9.0 (b27a60e)");
-    report("two", "0.10.0 (0123456)");
+    report("one", "0.10.0 (18871cb)");
+    report("two", "0.11.0 (0123456)");
     assert_eq!(outdated(), None);
 
-    report("old", "0.8.0 (e58d71c)");
+    report("old", "0.9.0 (b27a60e)");
     assert_eq!(outdated().as_deref(), Some("old"));
     fixture.login().deregister_verifier("old").unwrap();
     assert_eq!(outdated(), None);
 
     // A verifier that is killed leaves its row behind.
-    report("old", "0.8.0 (e58d71c)");
+    report("old", "0.9.0 (b27a60e)");
     fixture.advance_clock(3 * crate::MINUTE - 1);
     assert_eq!(outdated().as_deref(), Some("old"));
     fixture.advance_clock(1);
@@ -304,28 +304,40 @@ fn only_a_physical_replica_in_postgres_counts_as_a_standby() {
     let cluster = sql::harness::TestPostgresCluster::start_new("fsync = off");
     let database = cluster.create_database();
 
-    let mut senders = Vec::new();
-    for (options, standbys) in [
-        ("replication=database dbname=postgres", 0),
-        ("replication=true application_name=pg_basebackup", 0),
-        ("replication=true", 1),
-    ] {
-        // Each connection lasts until its input is closed.
-        let mut psql = cluster.client("psql");
-        senders.push(
-            psql.args(["-X", options])
-                .stdin(Stdio::piped())
-                .spawn()
-                .unwrap(),
-        );
-        test_support::wait_for("the sender", || {
-            let count = cluster.sql("postgres", "SELECT count(*) FROM pg_stat_replication");
-            count.trim() == senders.len().to_string()
-        });
+    let standbys = |url: &str| {
+        let server = sql::PostgresConnectOptions::new(&url.parse().unwrap(), None, None, 1);
+        LoginDatabase::durability(&server.unwrap())
+            .unwrap()
+            .standbys
+    };
+    let one_server = cluster.url(&database);
+    let two_servers = format!("{one_server}&host=/nowhere");
 
-        let durability = LoginDatabase::durability(&cluster.server(&database)).unwrap();
-        assert_eq!(durability.standbys, standbys, "{options}");
-    }
+    // Each connection lasts until its input is closed.
+    let senders = [
+        "replication=database dbname=postgres",
+        "replication=true application_name=barman_receive_wal",
+    ]
+    .map(|options| {
+        let mut psql = cluster.client("psql");
+        psql.args(["-X", options])
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap()
+    });
+    test_support::wait_for("the senders", || {
+        let count = cluster.sql("postgres", "SELECT count(*) FROM pg_stat_replication");
+        count.trim() == "2"
+    });
+    assert_eq!([standbys(&one_server), standbys(&two_servers)], [0, 1]);
+
+    cluster.sql("postgres", "GRANT pg_read_all_stats TO dta");
+    assert_eq!([standbys(&one_server), standbys(&two_servers)], [0, 0]);
+
+    let mut standby = cluster.create_standby(5433);
+    standby.start(&[]);
+    test_support::wait_for("the standby", || standbys(&one_server) == 1);
+
     for mut sender in senders {
         sender.wait().unwrap();
     }

@@ -340,7 +340,7 @@ impl LoginFixture {
         MemberCredentials {
             desk,
             token,
-            change_id: None,
+            change_id: Some(Box::leak(Box::new(SecretText::random_long()))),
         }
     }
 

@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use super::fixture::{LoginFixture, RIGHT_PIN, SIGN_IN, assert_error_contains};
 use super::flow_helpers::with_all_features;
-use crate::cluster_members::VerifierDetails;
 use crate::help_desk::UserDetails;
 use crate::users::UserUpdate;
 use crate::{
@@ -317,22 +316,13 @@ fn the_sizes_of_groups_follow_each_change_and_a_restore() {
 }
 
 #[test]
-fn the_sizes_of_groups_are_right_beside_and_after_a_verifier_that_does_not_keep_them() {
+fn the_sizes_of_groups_are_counted_in_a_database_that_has_none() {
     const FORGET: &str = "DELETE FROM site WHERE name LIKE 'group:%'";
     let mut fixture = LoginFixture::new();
     fixture.set_groups(fixture.user("ann").id, &["staff"]);
 
     fixture.execute_sql(FORGET);
     fixture.restart().unwrap();
-    assert_sizes(&fixture, &[("staff", 1)]);
-
-    let details = VerifierDetails::default();
-    (fixture.login().record_heartbeat("old", "0.9.0", &details)).unwrap();
-    fixture.execute_sql(FORGET);
-    assert_sizes(&fixture, &[("staff", 1)]);
-
-    fixture.login().sweep().unwrap();
-    fixture.execute_sql("DELETE FROM verifier");
     assert_sizes(&fixture, &[("staff", 1)]);
 }
 
@@ -398,7 +388,7 @@ fn postgres_works_without_the_new_indexes_and_gets_them_while_it_serves() {
     fixture.database().check(&fixture.settings).unwrap();
     fixture.sign_in(&phone);
 
-    // Verifiers of 0.9.0 keep running.
+    // Verifiers of the last release keep running.
     let unchanged = "meta WHERE version = 4 AND needs = 3";
     assert_eq!(fixture.count_rows(unchanged), 1);
 }

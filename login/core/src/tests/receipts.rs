@@ -55,6 +55,15 @@ fn a_repeated_change_does_not_undo_a_later_one() {
         "made before",
     );
 
+    let without_id = MemberCredentials {
+        change_id: None,
+        ..fixture.member_credentials(&ada)
+    };
+    assert_error_contains(
+        (fixture.login()).change_user_as_member(without_id, kim, &HelpDeskChange::Enable),
+        "the change has no id",
+    );
+
     let kim = fixture.login().require_user("kim").unwrap();
     assert!(kim.is_disabled() && !kim.is_in("ops"));
 }

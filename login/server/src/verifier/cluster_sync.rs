@@ -18,7 +18,7 @@ use client::DtaSelection;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use login::app_registry::{AppChange, AppDifference, KnownApps};
-use login::cluster_members::{ClusterMember, VerifierDetails};
+use login::cluster_members::{ClusterMember, FEATURE_LEVEL, VerifierDetails};
 use login::settings::LoginSettings;
 use login::{Error, LoginContext, Result};
 use sql::block_in_place;
@@ -100,11 +100,9 @@ impl ClusterSyncState {
         }
     }
 
-    fn all_agree_on<T: PartialEq>(&self, part: impl Fn(&VerifierDetails) -> Option<&T>) -> bool {
-        let own = part(&self.reported);
-        self.recent_members
-            .iter()
-            .all(|one| part(&one.details) == own)
+    /// Whether `agrees` holds for this verifier's report and that of each recent one.
+    fn all_agree(&self, agrees: impl Fn(&VerifierDetails, &VerifierDetails) -> bool) -> bool {
+        (self.recent_members.iter()).all(|one| agrees(&self.reported, &one.details))
     }
 }
 
@@ -200,7 +198,7 @@ impl VerifierServer {
     pub(super) fn may_enforce_settings(&self, state: &ClusterSyncState) -> bool {
         !self.has_wrong_key()
             && state.is_reconciled
-            && state.all_agree_on(|one| Some(&one.settings))
+            && state.all_agree(VerifierDetails::agrees_with)
     }
 
     /// Whether it takes work from the queues that all verifiers share.
@@ -233,7 +231,7 @@ impl VerifierServer {
         let is_recent = |since: Instant| since.elapsed() < ROLL_OUT_WINDOW;
         if self.has_wrong_key()
             && cluster_state.key_accepted_at.is_some_and(is_recent)
-            && cluster_state.all_agree_on(|one| one.settings.get(SIGNING_KEY))
+            && cluster_state.all_agree(|own, other| !own.differences(other).contains(&SIGNING_KEY))
         {
             login.adopt_keys()?;
             tracing::warn!(
@@ -242,7 +240,7 @@ impl VerifierServer {
             self.record_key_status(true);
         }
 
-        if cluster_state.all_agree_on(|one| Some(&one.tables)) {
+        if cluster_state.all_agree(|own, other| own.tables == other.tables) {
             let takes = matches!(trigger, ClusterSyncTrigger::Start)
                 || (cluster_state.apps.is_new_here() && is_recent(cluster_state.started));
             let is_alone = cluster_state.recent_members.len() <= 1;
@@ -294,25 +292,24 @@ impl VerifierServer {
         loaded: &LoadedVerifierConfig,
         cluster_state: &mut ClusterSyncState,
     ) -> Result<()> {
-        let mut settings = loaded.digests.clone();
-        let tables = cluster_state.apps.tables_digest();
-        if !cluster_state.apps.pending_ids().is_empty() {
-            settings.insert("app".to_owned(), tables.clone());
-        }
-
-        let details = VerifierDetails {
-            since: match settings == cluster_state.reported.settings {
-                true => cluster_state.reported.since,
-                false => login.now(),
-            },
+        let mut details = VerifierDetails {
+            features: FEATURE_LEVEL,
+            tables: cluster_state.apps.tables_digest(),
+            since: cluster_state.reported.since,
             reason: self.last_health().reason,
-            keeps_notes: true,
-            checks_packed: true,
-            numbers_restrictions: true,
-            keeps_group_sizes: true,
-            settings,
-            tables,
+            ..loaded.digests.clone()
         };
+
+        // The `[[app]]` tables count as a setting only while a change to them waits.
+        let mut pending = String::new();
+        if !cluster_state.apps.pending_ids().is_empty() {
+            pending.clone_from(&details.tables);
+            details.settings.insert("app".to_owned(), pending.clone());
+        }
+        details.values.insert("app".to_owned(), pending);
+        if details.values != cluster_state.reported.values {
+            details.since = login.now();
+        }
 
         if details != cluster_state.reported {
             login.record_heartbeat(&self.name, &release(), &details)?;

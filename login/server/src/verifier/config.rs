@@ -11,7 +11,7 @@ use login::email::Sender;
 use login::name_normalisation::is_valid_name;
 use login::settings::{HelpDesk, Origin, RegisteredApp, is_secure_url};
 use login::translations::Words;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use server_support::config::{ConfigError, UpTo, load};
 use server_support::config_reload::ReloadableConfig;
 use server_support::monitoring;
@@ -166,7 +166,7 @@ impl PostgresConfig {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum PermitSetting {
     #[default]

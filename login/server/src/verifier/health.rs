@@ -571,13 +571,13 @@ mod tests {
                 "10.0.0.1",
             ),
             (
-                json!({ "degraded": [{ "condition": "sms-failing", "level": "warn", "message": "/a/path", "remedy": "" }] }),
+                json!({ "degraded": [{ "condition": "sms-failing", "level": "warn", "summary": "failed", "cause": "/a/path", "remedy": "" }] }),
                 HealthTopic::Degraded(Some(VerifierConditionKind::SmsFailing)),
                 Warn,
                 "/a/path",
             ),
             (
-                json!({ "degraded": [{ "condition": "later", "level": "fail", "message": "/a/path", "remedy": "" }] }),
+                json!({ "degraded": [{ "condition": "later", "level": "fail", "summary": "failed", "cause": "/a/path", "remedy": "" }] }),
                 HealthTopic::Degraded(None),
                 Fail,
                 "/a/path",

@@ -10,7 +10,6 @@ use login::ids::InvitedBy;
 use login::imports::ImportChanges;
 use login::settings::HelpDesk;
 use login::{Error, EventFilter, LoginRefusal, Result, Seconds, SecretText, UserFilter};
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::administration;
@@ -23,7 +22,7 @@ pub(super) const MAX_REQUEST_LEN: usize = 2 << 20;
 pub(super) const MAX_ROWS: u16 = 500;
 /// The HTTP status for a request that needs a fresh PIN.
 pub const NEEDS_PIN_STATUS: u16 = 428;
-/// The header field with a [change's id](login::change_receipts). A verifier of 0.9.0 would refuse it in the body.
+/// The header field with a [change's id](login::change_receipts).
 pub const CHANGE_ID_HEADER: &str = "idempotency-key";
 
 /// A request's body.
@@ -31,9 +30,6 @@ pub const CHANGE_ID_HEADER: &str = "idempotency-key";
 #[serde(deny_unknown_fields)]
 pub struct HelpDeskRequestBody {
     pub order: HelpDeskRequest,
-    /// A console of 0.9.0 sends this member.
-    #[serde(default, skip_serializing)]
-    pub help_desk: IgnoredAny,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,7 +106,7 @@ pub(super) async fn answer(
     change_id: Option<SecretText>,
     body: &[u8],
 ) -> std::result::Result<LoginOperatorResponse, HelpDeskRefusal> {
-    let HelpDeskRequestBody { order: request, .. } = serde_json::from_slice(body).map_err(|_| {
+    let HelpDeskRequestBody { order: request } = serde_json::from_slice(body).map_err(|_| {
         let text = "the verifier does not recognise this command; restart the verifier and the console after an upgrade";
         (500, text.to_owned())
     })?;

@@ -12,7 +12,6 @@ use base::{Error, ExitKind, Result};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use login::RollbackAlarm;
 use serde::de::DeserializeOwned;
 use server_support::http::exchange_with;
 use server_support::process::run_blocking;
@@ -35,26 +34,10 @@ pub(super) const EXISTS_HEADER: &str = "dta-exists";
 
 /// Refuses a verifier that is too old for this command, before that verifier gets any request with an effect.
 fn ensure_supported(socket: &Path) -> Result {
-    let is_unknown = |error: &Error| error.to_string() == UNKNOWN_REQUEST;
-
-    let is_supported = match call::<String>(socket, &LoginOperatorRequest::Version) {
-        Ok(version) => is_supported_peer(&version),
-        // Release 0.9.0 does not tell its version, but is the first to know this request. No alarm has that time, so
-        // the request changes nothing.
-        Err(error) if is_unknown(&error) => {
-            let no_alarm = LoginOperatorRequest::AcknowledgeRollback(RollbackAlarm {
-                detected_at: -1,
-                lost_since: None,
-                halts: false,
-            });
-            !call::<()>(socket, &no_alarm).is_err_and(|error| is_unknown(&error))
-        }
-        Err(error) => return Err(error),
-    };
-
-    match is_supported {
-        true => Ok(()),
-        false => Err(outdated_peer("the verifier")),
+    match call::<String>(socket, &LoginOperatorRequest::Version) {
+        Ok(version) if is_supported_peer(&version) => Ok(()),
+        Err(error) if error.to_string() != UNKNOWN_REQUEST => Err(error),
+        _ => Err(outdated_peer("the verifier")),
     }
 }
 
@@ -229,28 +212,18 @@ mod tests {
     }
 
     #[test]
-    fn a_verifier_that_tells_its_version_is_asked_nothing_else() {
+    fn a_verifier_of_the_oldest_peer_is_accepted_and_an_older_one_refused() {
         let (result, requests) = check(&[(200, r#""0.10.0""#)]);
         result.unwrap();
         assert_eq!(requests, [r#""version""#]);
-    }
 
-    #[test]
-    fn a_verifier_of_the_oldest_peer_is_accepted_and_an_older_one_refused() {
-        let (result, _) = check(&[(500, UNKNOWN_REQUEST), (409, "the alarm has changed")]);
-        result.unwrap();
-
-        let (result, requests) = check(&[(500, UNKNOWN_REQUEST), (500, UNKNOWN_REQUEST)]);
+        let (result, _) = check(&[(500, UNKNOWN_REQUEST)]);
         let error = result.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the verifier runs a release before 0.9.0, which this release cannot work with"
+            "the verifier runs a release before 0.10.0, which this release cannot work with"
         );
         assert_eq!(error.exit(), ExitKind::Refused);
-        assert_eq!(
-            requests[1],
-            r#"{"acknowledge-rollback":{"detected_at":-1,"lost_since":null}}"#
-        );
     }
 
     #[test]
@@ -277,7 +250,10 @@ mod tests {
                 .to_string(),
             recorder.write(&record).unwrap_err(),
         ] {
-            assert!(refusal.contains("runs a release before 0.9.0"), "{refusal}");
+            assert!(
+                refusal.contains("runs a release before 0.10.0"),
+                "{refusal}"
+            );
         }
         assert_eq!(Vec::from_iter(requests.try_iter()), [r#""version""#; 3]);
     }

@@ -260,7 +260,10 @@ fn a_marked_id_must_pin_the_proposal_and_an_earlier_authoritys_unmarked_id_need_
     let own = fixture.reshare.manifest().unlock.set_id();
     assert!(own.is_marked());
     assert_eq!(examined_with(own), Ok(()));
-    assert_eq!(examined_with(SetId::from_bytes([4; 16])), Ok(()));
+    test_support::assert_refused(
+        examined_with(SetId::from_bytes([4; 16])),
+        "was created for a different manifest",
+    );
 
     let another = propose(&fixture.old, &fixture.plan, fixture.opened);
     let foreign = another.manifest().unlock.set_id();

@@ -1,6 +1,6 @@
 //! Loads the keys and other files that `verifier.toml` names, and checks that they belong together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,12 +8,13 @@ use std::time::Duration;
 use base::error::failed;
 use base::{Error, ExitKind, Result, files};
 use client::{Client, DtaGroup, Suite};
-use login::cluster_members::digest;
+use login::cluster_members::{VerifierDetails, digest};
 use login::id_tokens::{IdTokenKey, IdTokenKeys, JwtAlgorithm};
 use login::settings::{LoginMasterKey, LoginSettings, PreviousMasterKey};
 use login::{DAY, HOUR, MINUTE, MacKey, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
+use serde::Serialize;
 use server_support::certificates::{certificates_to_pem, read_certificates};
 use server_support::config_in_effect::ConfigInEffect;
 use server_support::tls::PemFileSetting;
@@ -35,8 +36,8 @@ pub struct LoadedVerifierConfig {
     pub config: Config,
     /// The settings without the applications, which come from the registry in the database.
     pub(crate) settings: LoginSettings,
-    /// A digest of each setting that must be the same on all machines, by its name.
-    pub(in crate::verifier) digests: BTreeMap<String, String>,
+    /// The part of the heartbeat with the digests of the settings that must be the same on all machines.
+    pub(in crate::verifier) digests: VerifierDetails,
     pub(in crate::verifier) server: Option<sql::PostgresConnectOptions>,
     pub(in crate::verifier) client: Client,
     pub(in crate::verifier) accounts: Vec<DtaCustomerAccount>,
@@ -115,7 +116,7 @@ impl LoadedVerifierConfig {
         };
 
         let mut loaded = Self {
-            digests: BTreeMap::new(),
+            digests: VerifierDetails::default(),
             server: config
                 .database
                 .as_ref()
@@ -138,17 +139,16 @@ impl LoadedVerifierConfig {
     /// A new key of [`Config`] does not compile until it stands in one of these three lists. A file counts by what it
     /// holds, and a command by whether there is one, since paths may differ between machines.
     ///
-    /// Each digest covers the value's `Debug` output. Renaming one of those types or their fields makes this release
-    /// differ from earlier ones during an upgrade.
-    fn digest_settings(&self) -> BTreeMap<String, String> {
+    /// A verifier of 0.10.0 compares digests of `Debug` output, so each setting has that digest too.
+    fn digest_settings(&self) -> VerifierDetails {
         macro_rules! keys {
             (own: $($own:ident)+; alike: $($alike:ident)+; alike by: $($key:ident = $value:expr,)+) => {{
                 let Config { $($own: _,)+ $($alike,)+ $($key: _,)+ } = &self.config;
                 [$((stringify!($alike), shown($alike)),)+ $((stringify!($key), shown(&$value)),)+]
             }};
         }
-        fn shown(value: &impl Debug) -> String {
-            digest(&format!("{value:?}"))
+        fn shown(value: &(impl Serialize + Debug)) -> (String, String) {
+            (digest(value), digest(&format!("{value:?}")))
         }
 
         let config = &self.config;
@@ -184,13 +184,18 @@ impl LoadedVerifierConfig {
                 phone_networks = networks.map(|all| Vec::from_iter(all.iter().map(DigestedRange))),
         };
 
-        // A verifier of 0.9.0 leaves the usual value out, and must not count as different for that during an upgrade.
-        let is_usual = config.refresh_idle_days.get() == USUAL_IDLE_DAYS;
-        let all = all
-            .into_iter()
-            .filter(|(key, _)| !(*key == "refresh_idle_days" && is_usual))
-            .chain([(SIGNING_KEY, shown(&settings.key_id()))]);
-        all.map(|(key, digest)| (key.to_owned(), digest)).collect()
+        let mut details = VerifierDetails::default();
+        let signing_key = (SIGNING_KEY, shown(&settings.key_id()));
+        for (key, (of_json, of_debug)) in all.into_iter().chain([signing_key]) {
+            details.values.insert(key.to_owned(), of_json);
+            details.settings.insert(key.to_owned(), of_debug);
+        }
+
+        // A verifier of 0.10.0 leaves the usual value out.
+        if config.refresh_idle_days.get() == USUAL_IDLE_DAYS {
+            details.settings.remove("refresh_idle_days");
+        }
+        details
     }
 
     /// Each master key that is not detached, with the client for its D-TAs.
@@ -436,8 +441,8 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
     Ok((media_type, bytes))
 }
 
-/// An address range as the digests of the settings cover it. Verifiers of two releases compare those digests, so the
-/// text must not depend on how [`IpRange`] stores the range.
+/// An address range with the `Debug` output that a verifier of 0.10.0 compares.
+#[derive(Serialize)]
 struct DigestedRange<'a>(&'a IpRange);
 
 impl Debug for DigestedRange<'_> {
@@ -459,4 +464,40 @@ fn read_secret(path: &Path) -> Result<base::text::ZeroizingText> {
     base::text::read(path)
         .map(|text| base::text::tidy_and_trim(&text))
         .map_err(|error| failed(format!("cannot read {}: {error}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verifier::testing::write_verifier_files;
+
+    #[test]
+    fn a_setting_has_the_digest_of_its_json_and_the_one_that_0_10_0_compares() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = write_verifier_files(directory.path());
+        let more = "phone_networks = ['192.0.2.0/24']\nhelp_desk = { group = 'desk' }\n";
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + more).unwrap();
+        let digests = LoadedVerifierConfig::read(&path).unwrap().digests;
+
+        assert_eq!(digests.values["pin_digits"], digest(&6));
+        assert_eq!(digests.values["phone_networks"], digest(&["192.0.2.0/24"]));
+
+        assert_eq!(digests.settings.len(), 31);
+        for (key, text) in [
+            ("issuer", r#"Origin("https://login.invalid")"#),
+            ("pin_digits", "UpTo(6)"),
+            ("permits", "Required"),
+            ("words", "Words({})"),
+            (
+                "phone_networks",
+                "Some([IpRange { first: 192.0.2.0, prefix: 24 }])",
+            ),
+            (
+                "help_desk",
+                r#"Some(HelpDesk { group: "desk", application: "console", protected_groups: [], admin_group: None })"#,
+            ),
+        ] {
+            assert_eq!(digests.settings[key], digest(&text), "{key}");
+        }
+    }
 }
