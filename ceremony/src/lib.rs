@@ -19,6 +19,7 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | [`answers`] | asks the holders to answer a running authority, at the keyboard or through a directory |
 //! | [`keys`] | key files, share files, pages and PINs |
 //! | [`terminal`] | screens, prompts, and the one routine in which a holder agrees and signs |
 //! | [`cli`] | flags, and the files that they name |
@@ -37,6 +38,7 @@
 extern crate cli_support;
 
 pub mod admin;
+pub mod answers;
 pub mod change;
 pub mod cli;
 pub mod command;

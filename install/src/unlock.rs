@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use base::error::usage;
 use base::plural::pluralise;
 use base::{Error, Result};
+use ceremony::answers::remove_request;
 use ceremony::keys::sharefile::ShareFileName;
-use ceremony::unlock::{answer_exchange, by_email};
+use ceremony::unlock::by_email;
 use cli_support::Instance;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io;
@@ -57,7 +58,7 @@ impl GuidedUnlock<'_> {
         loop {
             let status = self.socket.status()?;
             if status.state == AuthorityState::Unlocked {
-                return answer_exchange::remove_request(&request);
+                return remove_request(&request);
             }
 
             // `dta restore` has asked whether this machine may take the HSM.

@@ -34,6 +34,7 @@ use crate::keys::share_copy::{
 };
 use crate::keys::sharefile::{self, DecryptedShare, ShareCopyOptions, ShareFileLabel};
 use crate::keys::{HolderSecrets, check_plugins};
+use crate::terminal::own_copy::save_beside_key;
 use crate::terminal::{
     CeremonyPrompter, HolderAgreement, HolderSlot, PrompterError, ShareCopyId, allow_decline,
 };
@@ -290,11 +291,15 @@ impl<'a> AdminSetDeal<'a> {
         let own = slots.find(|(slot, _)| slot.holder.sign_key == key.public().sign_key);
         let (slot, share) = own.ok_or_else(|| cannot_sign(NotAHolder))?;
 
+        let earlier = written.len();
         let copies = self.write_copies(share, *slot, key, prompter, written)?;
         let mut offer = |copy: &DecryptedShare| self.collector.offer(slot.index, copy.encoded());
         if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
             return Err(mismatch_error(slot.index).remedy_is(CHECK_MEDIUM));
         }
+
+        let files = written[earlier..].to_vec();
+        save_beside_key(key, &files, prompter.turn(), written)?;
 
         let confirmation = confirm_share(agreed).map_err(cannot_sign)?;
         self.confirmations.insert(slot.index, confirmation);

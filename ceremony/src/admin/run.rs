@@ -224,6 +224,8 @@ impl AdminRun<'_> {
 
         // Once the record may be on disk, nobody could finish without the new shares.
         let mut shares = std::mem::take(written);
+        // The report lists only the directory of this ceremony, and not the holders' own media.
+        shares.retain(|path| path.parent() == Some(self.request.out_dir));
         // The holders came in any order, and the report follows the roster.
         shares.sort_by_key(|path| paper::parse_path(path).map(|name| name.index));
         self.request

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result};
 use cli_support::operator_client::{OperatorSocketArgs, verify_chain};
-use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
+use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::operator::ChangeCommitReply;
 use quorum::{Manifest, ManifestChain};
 
 use super::driver::ChangeCeremony;
 use super::off_site_backup::{CommitClearance, KeyRetirement, OffSiteArgs};
 use super::outputs::{self, create_directory};
+use crate::answers::turn::plan_of;
 use crate::cli::current_set_plan;
 
 /// Commits a change and writes its documents.
@@ -51,10 +52,7 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
     /// Checks, before anything is committed, that no existing file is in the way of the documents.
     pub(super) fn prepare(change: &'a C, request: &'a ManifestChangeRequest) -> Result<Self> {
         C::DOCUMENTS.ensure_absent(change.out()?, &request.chain)?;
-        let plan = C::Plan::read(&request.plan).map_err(|mistakes| {
-            let message = format!("the authority's plan is invalid: {mistakes}");
-            Error::new(ExitKind::Refused, message)
-        })?;
+        let plan = plan_of(request)?;
 
         create_directory(change.out()?)?;
         Ok(Self {

@@ -9,6 +9,7 @@ use cli_support::operator_client::{
 };
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
+use holder::RequestToHolder;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
 use operator_protocol::operator::{
@@ -21,9 +22,11 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use wire::ProblemType;
 
+use super::off_site_backup::CommitClearance;
 use super::outputs::{self, ChangeDocumentSet, create_directory};
+use crate::answers::keyboard::HoldersAtKeyboard;
+use crate::answers::{AwaitedHolder, OpenRequest};
 use crate::cli::plan_file::print_notices;
-use crate::cli::signers;
 use crate::unlock::fetch_request::{read_text, write_request_file};
 use crate::unlock::submit_answers::submit_several;
 
@@ -37,7 +40,8 @@ pub(super) trait ChangeCeremony {
     type Transcript: SignableTranscript;
 
     const NAME: &str;
-    const ABORTED: &str;
+    /// What still holds if the change is not committed.
+    const UNCHANGED: &str;
     /// The message that says that the change is committed.
     const DONE: &str;
     const REQUEST: ArmourKind;
@@ -49,16 +53,48 @@ pub(super) trait ChangeCeremony {
     fn socket(&self) -> &OperatorSocketArgs;
     fn out(&self) -> Result<&Path>;
 
-    /// Reads the plan and its approvals. Returns the operation that opens the change, and the plan's notices.
-    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)>;
-    /// Runs the whole change, or the rest of it, with the holders at this terminal.
-    fn run_in_person(&self) -> Result;
-    /// Hands a remote holder's answer to the authority.
+    /// The value of `--minutes`.
+    fn minutes(&self) -> Option<u16>;
+
+    /// The approved plan, and its text.
+    fn read_plan(&self) -> Result<(Self::Plan, String)>;
+    fn notices(plan: &Self::Plan) -> Vec<String>;
+    /// The operation that opens the change for this plan, with its valid approvals.
+    fn open_op(&self, plan: &Self::Plan, text: &str, minutes: Option<u16>) -> Result<OperatorOp>;
+    /// Clears away what an earlier change has left in this one's way.
+    fn prepare_opening(&self) -> Result {
+        Ok(())
+    }
+    /// The holders on the command line. A script that opens the change, which `is_new` says, must name enough of them.
+    fn holders_at_keyboard(
+        &self,
+        plan: &Self::Plan,
+        chain: &ManifestChain,
+        is_new: bool,
+    ) -> Result<HoldersAtKeyboard<'_>>;
+
+    fn to_holders(&self, request: ManifestChangeRequest) -> RequestToHolder;
+    fn awaited(&self, open: &ChangeInProgress<Self::Progress>) -> Vec<AwaitedHolder>;
+    /// Hands a holder's answer to the authority.
     fn submit(&self, answer: &[u8]) -> Result<Self::Progress>;
+    /// What the authority still needs. `None` if the change can be committed.
+    fn missing(progress: &Self::Progress) -> Option<String>;
+    /// The holders who have signed anything.
+    fn signed(progress: Self::Progress) -> Vec<AcceptedShare>;
     /// Shows who has answered, and what is missing.
     fn show(request: &ManifestChangeRequest, progress: &Self::Progress);
-    /// Has the authority commit, and writes the documents.
-    fn commit(&self, open: &ChangeInProgress<Self::Progress>) -> Result;
+
+    /// Proves the off-site backup, if this change retires a seal key.
+    fn clear_commit(&self) -> Result<CommitClearance>;
+    /// Has the authority commit, and writes the documents. `shares` and `key_files` are those of the holders who have
+    /// answered in this command.
+    fn commit(
+        &self,
+        open: &ChangeInProgress<Self::Progress>,
+        clearance: CommitClearance,
+        shares: &[PathBuf],
+        key_files: &[PathBuf],
+    ) -> Result;
     /// How to find out whether a commit without a reply took effect.
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, plan: &Self::Plan) -> String;
     fn verify(
@@ -66,6 +102,10 @@ pub(super) trait ChangeCeremony {
         chain: &ManifestChain,
         plan: &Self::Plan,
     ) -> Result;
+
+    fn aborted() -> String {
+        format!("The {} was aborted; {}.", Self::NAME, Self::UNCHANGED)
+    }
 }
 
 /// The operations of the operator socket that differ between the kinds of change.
@@ -138,7 +178,8 @@ pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
         let open = require_open(change)?;
         show::<C>(&open.request, &open.progress)
     } else if mode.commit {
-        change.commit(&require_open(change)?)
+        let open = require_open(change)?;
+        change.commit(&open, change.clear_commit()?, &[], &[])
     } else if mode.papers {
         write_documents(change)
     } else if mode.abort {
@@ -146,7 +187,7 @@ pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
     } else if mode.hash {
         print_hash(socket)
     } else {
-        change.run_in_person()
+        super::in_person::run(change)
     }
 }
 
@@ -219,57 +260,54 @@ pub(super) fn require_open<C: ChangeCeremony>(change: &C) -> Result<ChangeInProg
     })
 }
 
-/// Whether the holders at a terminal join an open change or start a new one.
-pub(super) enum InPersonStart<Progress> {
-    /// The change is open for remote holders.
-    Joined(Box<ChangeInProgress<Progress>>),
-    /// No change is open yet. This operation will open one.
-    New(Box<OperatorOp>),
+/// A change that holders answer.
+pub(super) struct OpenChange<'a, C: ChangeCeremony> {
+    pub(super) change: &'a C,
+    pub(super) open: &'a mut ChangeInProgress<C::Progress>,
 }
 
-impl<Progress: DeserializeOwned> InPersonStart<Progress> {
-    /// Joins the open change, which must have the plan `text`. Otherwise reads the approvals, before anybody is asked for
-    /// a passphrase.
-    pub(super) fn find<C: ChangeCeremony<Progress = Progress>>(
-        change: &C,
-        text: &str,
-        opening: impl FnOnce() -> Result<OperatorOp>,
-    ) -> Result<Self> {
-        let Some(open) = find_open::<C>(change.socket())? else {
-            return Ok(Self::New(Box::new(opening()?)));
-        };
-        open.request.compare_plan(text)?;
-        Ok(Self::Joined(Box::new(open)))
+impl<C: ChangeCeremony> OpenRequest for OpenChange<'_, C> {
+    fn request(&self) -> RequestToHolder {
+        self.change.to_holders(self.open.request.clone())
     }
 
-    /// The answers so far, if the change is open.
-    pub(super) fn progress(&self) -> Option<&Progress> {
-        match self {
-            Self::Joined(open) => Some(&open.progress),
-            Self::New(_) => None,
-        }
+    fn awaited(&self) -> Vec<AwaitedHolder> {
+        self.change.awaited(self.open)
     }
 
-    /// Opens the change unless it is open. Aborts it at once if the reply cannot be read.
-    pub(super) fn open<C: ChangeCeremony>(
-        self,
-        change: &C,
-        text: &str,
-    ) -> Result<ChangeInProgress<Progress>> {
-        let socket = change.socket();
-        let reply = match self {
-            Self::Joined(open) => return Ok(*open),
-            Self::New(op) => socket.call(*op)?,
-        };
+    fn submit(&mut self, answer: &[u8]) -> Result {
+        self.change.submit(answer)?;
+        *self.open = refresh(self.change, self.open)?;
+        Ok(())
+    }
+}
 
-        let open = ChangeInProgress::from_reply(socket, reply).and_then(|open| {
-            open.request.compare_plan(text)?;
-            Ok(open)
-        });
-        open.inspect_err(|_| {
-            abandon::<C>(socket);
+/// The same change with its latest answers. Fails if it has ended, even if another one is open by now.
+pub(super) fn refresh<C: ChangeCeremony>(
+    change: &C,
+    before: &ChangeInProgress<C::Progress>,
+) -> Result<ChangeInProgress<C::Progress>> {
+    let open = find_open::<C>(change.socket())?;
+    open.filter(|open| open.request.proposal == before.request.proposal)
+        .ok_or_else(|| {
+            let message = format!("the {} has ended while this command was running", C::NAME);
+            Error::new(ExitKind::Conflict, message).remedy_is("run the same command again")
         })
-    }
+}
+
+/// Opens a change for the plan `text`. Aborts it at once if the reply cannot be read.
+pub(super) fn open_change<C: ChangeCeremony>(
+    socket: &OperatorSocketArgs,
+    op: OperatorOp,
+    text: &str,
+) -> Result<ChangeInProgress<C::Progress>> {
+    let open = ChangeInProgress::from_reply(socket, socket.call(op)?).and_then(|open| {
+        open.request.compare_plan(text)?;
+        Ok(open)
+    });
+    open.inspect_err(|_| {
+        abandon::<C>(socket);
+    })
 }
 
 /// Aborts a change now instead of letting it expire. Returns whether one was open.
@@ -291,21 +329,11 @@ fn warn_about_leftover_keys(aborted: &ChangeAbortReply) {
     }
 }
 
-/// After a failure at the terminal, says that a change which an earlier command opened is still open, if it is.
-/// `signed` picks the holders who have signed.
-pub(super) fn print_still_open<C: ChangeCeremony>(
-    change: &C,
-    signed: fn(C::Progress) -> Vec<AcceptedShare>,
-) {
-    if let Ok(Some(ChangeInProgress { request, progress })) = find_open::<C>(change.socket()) {
-        let until = request.session.session.expires;
-        signers::print_still_open((C::NAME, &change.command()), &signed(progress), until);
-    }
-}
-
 fn open<C: ChangeCeremony>(change: &C) -> Result {
-    let (op, notices) = change.build_open_op()?;
-    print_notices(&notices);
+    let (plan, text) = change.read_plan()?;
+    change.prepare_opening()?;
+    let op = change.open_op(&plan, &text, change.minutes())?;
+    print_notices(&C::notices(&plan));
 
     let reply: OpenChangeReply<C::Progress> = change.socket().call(op)?;
     if is_json() {
@@ -362,7 +390,7 @@ fn abort<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> Result {
     if is_json() {
         return print_json(&report);
     }
-    println!("{}", C::ABORTED);
+    println!("{}", C::aborted());
     Ok(())
 }
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, FileError, FileVisibility};
 use base::{Error, ExitKind, Result};
-use operator_protocol::operator::ChangeDocuments;
+use cli_support::terminal_io::print_wrapped;
+use operator_protocol::operator::{ChangeDocuments, DestroyedKey};
 use operator_protocol::transcript::SignableTranscript;
 use quorum::{Holder, HolderSet, ManifestChain, Name, SetKind};
 
@@ -135,10 +136,7 @@ pub(crate) fn create_directory(path: &Path) -> Result {
 }
 
 /// Records the new manifest for every holder key present, so that those holders refuse the previous one.
-pub(crate) fn update_holder_checkpoints<'a>(
-    keys: impl Iterator<Item = &'a Path>,
-    chain: &ManifestChain,
-) -> Result {
+pub(crate) fn update_holder_checkpoints(keys: &[PathBuf], chain: &ManifestChain) -> Result {
     for path in keys {
         let checkpoint_file = HolderCheckpointStore::for_key(path, None);
         let mut seen = checkpoint_file.load()?;
@@ -147,6 +145,15 @@ pub(crate) fn update_holder_checkpoints<'a>(
         checkpoint_file.save(&seen)?;
     }
     Ok(())
+}
+
+pub(super) fn print_destroyed(keys: &[DestroyedKey]) {
+    for DestroyedKey { hsm, key } in keys {
+        print_wrapped(
+            "",
+            &format!("destroyed seal key {key} on HSM {hsm}; the key is gone"),
+        );
+    }
 }
 
 /// The name under which a ceremony writes the first copy of a holder's share.

@@ -2,22 +2,27 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, FileError};
-use base::{Error, ExitKind, Result};
+use base::error::{error_chain, refused};
+use base::{Result, files};
 use operator_protocol::approval::{MAX_APPROVAL_LEN, SignedApproval};
+use operator_protocol::armour::ArmourKind;
 
-/// Reads every approval with its path. A directory may also hold approvals of earlier plans. These are skipped if any
-/// approval there matches `is_wanted`. Otherwise they are kept, so that the refusal can name them.
+use crate::answers::inbox::{Inbox, print_not_counted};
+
+/// Approvals, each with the path of its file.
+pub type NamedApprovals = Vec<(String, SignedApproval)>;
+
+/// Reads every approval, and reports a directory's files that only look like one. A directory may also hold approvals of
+/// earlier plans. These are skipped if any approval there matches `is_wanted`. Otherwise they are kept, so that the
+/// refusal can name them.
 pub fn read(
     paths: &[PathBuf],
     is_wanted: impl Fn(&SignedApproval) -> bool,
-) -> Result<Vec<(String, SignedApproval)>> {
+) -> Result<NamedApprovals> {
     let mut approvals = Vec::new();
     for path in paths {
-        let mut found = files_at(path)?
-            .iter()
-            .map(|file| read_one(file))
-            .collect::<Result<Vec<_>>>()?;
+        let (mut found, not_counted) = find(path)?;
+        print_not_counted(&not_counted);
 
         if found.iter().any(|(_, signed)| is_wanted(signed)) {
             found.retain(|(_, signed)| is_wanted(signed));
@@ -27,32 +32,27 @@ pub fn read(
     Ok(approvals)
 }
 
-/// The file at `path`, or the approvals in that directory.
-pub(crate) fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
+/// The approval in the file at `path`, or those in that directory with a line for each file that does not count.
+pub(crate) fn find(path: &Path) -> Result<(NamedApprovals, Vec<String>)> {
     if !path.is_dir() {
-        return Ok(vec![path.to_owned()]);
+        let approval = parse(path, &files::read(path, MAX_APPROVAL_LEN)?)?;
+        return Ok((vec![approval], Vec::new()));
     }
 
-    let entries = path.read_dir().map_err(|source| FileError::Io {
-        verb: "read",
-        path: path.to_owned(),
-        source,
-    })?;
-
-    // macOS leaves `._NAME` beside each file on a USB stick.
-    let is_approval = |name: &str| name.ends_with(".approval") && !name.starts_with('.');
-    let mut files: Vec<_> = entries
-        .flatten()
-        .filter(|entry| is_approval(&entry.file_name().to_string_lossy()))
-        .map(|entry| entry.path())
-        .collect();
-    files.sort();
-    Ok(files)
+    let mut inbox = Inbox::read(path, ArmourKind::Approval, None)?;
+    let mut found = Vec::new();
+    for (file, text) in &inbox.received {
+        match parse(file, text) {
+            Ok(approval) => found.push(approval),
+            Err(error) => inbox.not_counted.push(error_chain(&error)),
+        }
+    }
+    Ok((found, inbox.not_counted))
 }
 
-pub(crate) fn read_one(path: &Path) -> Result<(String, SignedApproval)> {
-    let signed = SignedApproval::parse(&files::read(path, MAX_APPROVAL_LEN)?).map_err(|error| {
-        Error::new(ExitKind::Refused, format!("{}: {error}", path.display()))
+fn parse(path: &Path, text: &[u8]) -> Result<(String, SignedApproval)> {
+    let signed = SignedApproval::parse(text).map_err(|error| {
+        refused(format!("{}: {error}", path.display()))
             .remedy_is("pass the file that `dta ceremony approve` wrote")
     })?;
     Ok((path.display().to_string(), signed))

@@ -24,8 +24,8 @@ pub(crate) const OWN_COPY_REMEDY: &str =
 pub(crate) fn print_deletion_advice() {
     print_wrapped(
         "Next: ",
-        "each holder copies their share to their own medium. Delete an unlock or recovery share here only after its \
-         holder's copy has passed a drill (`dta ceremony drill`).",
+        "each holder keeps their share on their own medium. Whoever took a turn here has it beside their key file. Delete \
+         an unlock or recovery share here only after its holder's copy has passed a drill (`dta ceremony drill`).",
     );
 }
 

@@ -12,7 +12,6 @@ pub mod plan_file;
 pub(crate) mod resume;
 pub(crate) mod share_args;
 pub(crate) mod share_copy_args;
-pub(crate) mod signers;
 pub(crate) mod spawn_hsm;
 pub(crate) mod state_path_args;
 

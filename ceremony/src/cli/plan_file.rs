@@ -38,9 +38,12 @@ impl<'a> PlanFile<'a> {
     /// Selects the form that most of these approvals are for.
     pub fn read_approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
         let file = Self::read(path)?;
-        let approvals = approvals::read(approvals, |_| true)?;
+        let mut found = Vec::new();
+        for path in approvals {
+            found.extend(approvals::find(path)?.0);
+        }
         Ok(file.select_form(|hash| {
-            approvals
+            found
                 .iter()
                 .filter(|(_, signed)| signed.approval.plan == hash)
                 .count()

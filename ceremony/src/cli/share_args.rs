@@ -5,15 +5,18 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{Question, confirm};
+use cli_support::operator_client::share_refused;
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::transcript::StepRecord;
-use quorum::{SetId, Timestamp};
+use quorum::{ManifestChain, SetId, Timestamp};
 
 use super::dealt_shares::{OWN_COPY_REMEDY, warn_if_ceremonys_copy};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::{self, PaperShare};
 use crate::keys::share_pin::SharePin;
-use crate::keys::sharefile::{self, DecryptedShare, ShareFileContents, ShareFileLabel};
+use crate::keys::sharefile::{
+    self, DecryptedShare, ShareFileContents, ShareFileError, ShareFileLabel,
+};
 use crate::terminal::keyboard::SharedKeyboard;
 use crate::terminal::{
     EchoTarget, HolderTurn, NamedHolderFiles, PrompterError, ScriptedPrompter, ShareInputError,
@@ -69,6 +72,29 @@ impl HolderShareArgs {
     /// The share file, if it is not on paper.
     pub(crate) fn file(&self) -> Option<&Path> {
         self.share.as_deref()
+    }
+
+    /// The error for this share, which cannot be opened. The D-TA's manifests, if `chain` can get them, tell whose share
+    /// its file is named for.
+    pub(crate) fn unusable_error(
+        &self,
+        error: ShareInputError,
+        chain: impl FnOnce() -> Option<ManifestChain>,
+    ) -> Error {
+        let Some(verdict) = error.verdict() else {
+            return error.into();
+        };
+
+        let mut why = error.to_string();
+        if let ShareInputError::Share(ShareFileError::NotForThisHolder { .. }) = error
+            && let Some(name) = self.file().and_then(paper::parse_path)
+            && let Some(chain) = chain()
+            && let Some((_, set)) = chain.find_set(&name.set_id)
+            && let Some(owner) = set.holder(name.index)
+        {
+            why += &format!("; its file name suggests that it belongs to {}", owner.name);
+        }
+        share_refused(verdict, why).with_remedy(error.remedy())
     }
 
     /// Checks what needs no key, so that nobody types a passphrase for nothing.
@@ -131,6 +157,16 @@ impl HolderFiles<'_> {
         HolderTurn::new(!self.passphrase_files.is_empty(), echo)
     }
 
+    /// Whether these holders are asked at the terminal.
+    pub(crate) fn is_interactive(&self) -> bool {
+        self.turn(EchoTarget::Nowhere) == HolderTurn::AtTerminal
+    }
+
+    /// Whether no key and no share is named.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.holder_keys.is_empty() && self.shares.is_empty() && self.pages.is_empty()
+    }
+
     /// For a drill: asks about each share that may be the ceremony's copy, unless `--own-copy` `is_given`.
     pub(crate) fn ensure_own_copies(&self, is_given: bool) -> Result {
         for share in self.shares.iter().chain(self.pages) {
@@ -189,22 +225,18 @@ pub(crate) struct UncheckedShare<'a> {
     pub(crate) share: &'a DecryptedShare,
 }
 
-/// The decrypted keys and shares of a script, or of a single holder.
+/// The decrypted keys and shares of a script.
 #[derive(Default)]
 pub(crate) struct HolderCredentials {
-    pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
+    pub(crate) keys: Vec<HolderSecrets>,
     /// Shares of the current set, each with the index of its holder's key.
     pub(crate) shares: Vec<(usize, DecryptedShare)>,
 }
 
 impl HolderCredentials {
-    /// Opens all keys and shares before contacting an authority, so a mistake costs nothing.
-    pub(crate) fn gather(given: &HolderFiles<'_>) -> Result<Self> {
-        Self::gather_validated(given, |_| Ok(()))
-    }
-
-    /// Like `gather`, but checks each share before opening the next.
-    pub(crate) fn gather_validated(
+    /// Opens all keys and shares before contacting an authority, so a mistake costs nothing. Each share is checked before
+    /// the next is opened.
+    pub(crate) fn gather(
         given: &HolderFiles<'_>,
         mut validate: impl FnMut(&UncheckedShare<'_>) -> Result,
     ) -> Result<Self> {
@@ -214,8 +246,7 @@ impl HolderCredentials {
         }
 
         let mut pins = given.pin_files.iter().map(PathBuf::as_path);
-        let opened = open_keys(given.holder_keys, given.passphrase_files)?;
-        let keys: Vec<_> = given.holder_keys.iter().cloned().zip(opened).collect();
+        let keys = open_keys(given.holder_keys, given.passphrase_files)?;
         let mut present = Self {
             keys,
             shares: Vec::new(),
@@ -247,7 +278,7 @@ impl HolderCredentials {
         let (at, share) = opened;
         UncheckedShare {
             path,
-            key: &self.keys[*at].1,
+            key: &self.keys[*at],
             share,
         }
     }
@@ -259,7 +290,7 @@ impl HolderCredentials {
         pin_file: Option<&Path>,
         decrypt: impl Fn(&HolderSecrets) -> Result<ShareFileContents, ShareInputError>,
     ) -> Result<(usize, DecryptedShare)> {
-        match prompts::try_keys(self.keys.iter().map(|(_, key)| key), decrypt) {
+        match prompts::try_keys(&self.keys, decrypt) {
             Ok((at, decrypted)) => return Ok((at, prompts::open_share(decrypted, pin_file)?)),
             Err(error) if error.is_for_another_key() || self.keys.is_empty() => {}
             Err(error) => return Err(error.into()),
@@ -279,7 +310,6 @@ fn no_key_opens(share: &Path) -> Error {
 
 /// A holder whose turn it is.
 pub(crate) struct PresentHolder {
-    pub(crate) key_file: PathBuf,
     pub(crate) key: HolderSecrets,
     /// The share that the holder brings, and its file.
     pub(crate) share: Option<(PathBuf, DecryptedShare)>,
@@ -307,10 +337,10 @@ pub(crate) struct UnclaimedShare<'a> {
 impl<'a> HolderQueue<'a> {
     /// Decrypts a script's keys and shares at once. For holders at the terminal, runs only the checks that need no key.
     pub(crate) fn new(given: &HolderFiles<'a>) -> Result<Self> {
-        if given.turn(EchoTarget::Nowhere) != HolderTurn::AtTerminal {
+        if !given.is_interactive() {
             return Ok(Self::from_credentials(
                 given,
-                HolderCredentials::gather(given)?,
+                HolderCredentials::gather(given, |_| Ok(()))?,
             ));
         }
 
@@ -352,8 +382,7 @@ impl<'a> HolderQueue<'a> {
         let with_share = with_share.map(|((at, share), path)| (at, Some((path, share))));
 
         let holder = |(at, share): (usize, _)| PresentHolder {
-            key_file: keys[at].0.clone(),
-            key: keys[at].1.duplicate(),
+            key: keys[at].duplicate(),
             share,
         };
         Self::Decrypted(with_share.chain(without_share).map(holder).collect())
@@ -397,7 +426,6 @@ impl<'a> HolderQueue<'a> {
         keyboard.occupy();
 
         Ok(Some(PresentHolder {
-            key_file: key_file.clone(),
             share: claim_share(shares, &key)?,
             key,
         }))

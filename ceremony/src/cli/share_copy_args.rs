@@ -156,6 +156,7 @@ pub(crate) fn read_pins(
 }
 
 /// The settings for each copy of the new shares, from the command line and from the holder's choices.
+#[derive(Default)]
 pub(crate) struct ShareCopySettings {
     pins: Vec<ShareCopyPin>,
     pub(crate) papers: PaperCopies,

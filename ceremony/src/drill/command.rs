@@ -5,32 +5,23 @@
 
 use std::path::{Path, PathBuf};
 
-use base::error::{failed, refused, usage};
+use base::Result;
+use base::error::{failed, refused};
 use base::files::{self, FileVisibility};
-use base::plural::pluralise;
-use base::{Error, Result};
-use cli_support::operator_client::{OperatorSocketArgs, problem_error, share_refused};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::terminal_io::print_wrapped;
 use operator_protocol::operator::{
-    DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, MAX_CHUNK_LEN, OperatorOp,
-    SessionReply, StatusReport,
+    DrillLoadReply, DrillProgress, MAX_CHUNK_LEN, OperatorOp, StatusReport,
 };
-use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope, SignedSession};
+use operator_protocol::session::ShareEnvelope;
 use serde_json::json;
-use wire::Problem;
 
-use crate::cli::backup::read_backup;
-use crate::cli::share_args::{HolderFiles, HolderQueue, PresentHolder};
-use crate::drill;
-use crate::keys::HolderSecrets;
-use crate::keys::sharefile::DecryptedShare;
-use crate::terminal::EchoTarget;
-use crate::terminal::keyboard::SharedKeyboard;
-use crate::unlock::command::refusal;
-use crate::unlock::holder_answer::HolderWithShare;
+use super::session::{self, OpenDrill, print_progress};
+use crate::cli::share_args::HolderFiles;
+use crate::unlock::command::with_verdict;
+use crate::unlock::fetch_request::read_text;
 use crate::unlock::submit_answers::submit_several;
-use crate::unlock::{HolderCheckpointStore, fetch_request};
 
 /// The flags that only a run in which holders give their shares can use.
 const FOR_GIVING_SHARES: [&str; 9] = [
@@ -148,7 +139,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
         if let Some(path) = &args.record {
             super::domain::record_once(&args.socket, path)?;
         }
-        return super::by_email::run(&args);
+        return session::run_remote(&args);
     }
     if let Some(path) = &args.record {
         return super::domain::record(&args, path);
@@ -164,113 +155,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
         return print_status(&report, "closed: the drill's shares were wiped");
     }
 
-    run_locally(&args)
-}
-
-/// Opens a drill or joins the open one, and submits the local shares.
-fn run_locally(args: &DrillArgs) -> Result {
-    if args.backup.is_none() && args.has_no_share() {
-        let message = "pass --backup to start a drill, or --share and --holder-key to join one";
-        return Err(usage(message));
-    }
-
-    // Check the local inputs before contacting the authority, so that a mistake costs nothing.
-    let queue = HolderQueue::new(&args.holder_files())?;
-    let reply: DrillReply = match &args.backup {
-        Some(path) => open(args, path, args.minutes)?,
-        None => join(&args.socket)?,
-    };
-
-    let mut last = None;
-    let backup = reply.backup.clone();
-    let submitted = submit_shares(args, reply, queue, &mut last);
-    if submitted.is_err() && args.backup.is_some() {
-        close_if_empty(args, last.as_ref());
-    }
-    let session = submitted?;
-
-    match last {
-        Some(progress) if is_json() => {
-            let mut report = json!(progress);
-            report["backup"] = json!(backup);
-            print_json(&report)
-        }
-        None if is_json() => print_json(&session),
-        None => {
-            println!("Holders here: `dta ceremony drill --share ... --holder-key ...`.");
-            println!("Remote holders: `dta ceremony drill --request FILE`.");
-            Ok(())
-        }
-        Some(_) => Ok(()),
-    }
-}
-
-/// Submits the shares to the open drill in turn. `last` is the progress after the last accepted share.
-fn submit_shares(
-    args: &DrillArgs,
-    reply: DrillReply,
-    mut queue: HolderQueue<'_>,
-    last: &mut Option<DrillProgress>,
-) -> Result<SignedSession> {
-    let backup = reply.backup.clone();
-    let request = fetch_request(args, reply)?;
-    if args.backup.is_some() && !is_json() {
-        println!("drill     {}", request.session.session.session);
-        println!("backup    {backup}");
-        println!("until     {}", request.session.session.expires);
-    }
-
-    let mut keyboard = SharedKeyboard::default();
-    while let Some(PresentHolder {
-        key_file,
-        key,
-        share,
-    }) = queue.next_holder(&mut keyboard)?
-    {
-        let Some((_, share)) = share else { continue };
-        let envelope = answer(args, &request, &key_file, &key, &share)?;
-        let progress = submit_share(args, &request, &envelope)?.map_err(refusal)?;
-        if !is_json() {
-            print_progress(&progress);
-        }
-        *last = Some(progress);
-    }
-    Ok(request.session)
-}
-
-/// Closes a drill that this command opened if it has no shares yet, so that it does not block the next attempt.
-fn close_if_empty(args: &DrillArgs, last: Option<&DrillProgress>) {
-    let text = match last {
-        Some(progress) if progress.outcome.is_some() => return,
-        Some(progress) => format!(
-            "the drill stays open with {} of {} shares: continue without --backup, or end it with `dta ceremony drill --close`",
-            progress.have, progress.m
-        ),
-        None => match args.socket.call::<StatusReport>(OperatorOp::DrillClose {}) {
-            Ok(_) => "the drill that this command opened is now closed".to_owned(),
-            // The drill has ended, or the authority has stopped.
-            Err(_) => return,
-        },
-    };
-    terminal_io::print_diagnostic("note: ", &text);
-}
-
-pub(super) fn open(args: &DrillArgs, backup: &Path, minutes: Option<u16>) -> Result<DrillReply> {
-    upload_text(&args.socket, read_backup(backup)?.to_bytes())?;
-    args.socket.call(OperatorOp::DrillOpen { minutes })
-}
-
-pub(super) fn join(socket: &OperatorSocketArgs) -> Result<DrillReply> {
-    socket
-        .call(OperatorOp::DrillGet {})
-        .map_err(|error: Error| {
-            error.remedy_is("open a drill with `dta ceremony drill --backup FILE`")
-        })
-}
-
-pub(super) fn fetch_request(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
-    let session = reply.session;
-    fetch_request::complete_request(&args.socket, SessionReply { session })
+    session::run_here(&args)
 }
 
 /// Sends the text of a backup or report in chunks.
@@ -294,67 +179,8 @@ pub(crate) fn upload_text(socket: &OperatorSocketArgs, text: &[u8]) -> Result {
     Ok(())
 }
 
-/// Checks the request against everything the holder knows, shows it, and encrypts the share to it.
-fn answer(
-    args: &DrillArgs,
-    request: &SessionRequest,
-    path: &Path,
-    key: &HolderSecrets,
-    share: &DecryptedShare,
-) -> Result<ShareEnvelope> {
-    let holder = HolderWithShare {
-        checkpoint_file: HolderCheckpointStore::for_key(path, None),
-        key,
-        share,
-        turn: args.holder_files().turn(EchoTarget::Stderr),
-    };
-    let (envelope, _) =
-        holder.encrypt_share_for(request, SessionPurpose::Drill, |verdict, why| {
-            share_refused(verdict, why)
-        })?;
-    Ok(envelope)
-}
-
-/// Hands a share to the open drill. The inner error is the authority's refusal.
-pub(super) fn submit_share(
-    args: &DrillArgs,
-    request: &SessionRequest,
-    envelope: &ShareEnvelope,
-) -> Result<Result<DrillProgress, Problem>> {
-    args.socket.try_call(OperatorOp::DrillShare {
-        session: Box::new(request.session.clone()),
-        envelope: envelope.clone(),
-    })
-}
-
-pub(super) fn print_progress(progress: &DrillProgress) {
-    let share = &progress.share;
-    let line = drill::verdict_line(
-        (&share.index, &share.holder, &progress.verdict),
-        (progress.have, progress.m),
-    );
-    print_wrapped("", &line);
-
-    if let Some(DrillOutcome {
-        keys,
-        customers,
-        compared,
-    }) = &progress.outcome
-    {
-        println!("{}", drill::OPENED_WITH_HSM);
-        println!(
-            "decrypted {} of {}, each matching its commitment",
-            pluralise(*keys, "master key"),
-            pluralise(*customers, "customer")
-        );
-        println!("compared  {compared} of them with the running D-TA");
-        println!("{}", drill::NOTHING_CHANGED);
-    }
-}
-
 fn write_request(args: &DrillArgs, path: &Path) -> Result {
-    let reply = join(&args.socket)?;
-    let request = fetch_request(args, reply)?;
+    let request = OpenDrill::join(&args.socket)?.request;
     files::create(path, request.to_armour().as_bytes(), FileVisibility::Public)?;
 
     let until = request.session.session.expires;
@@ -372,7 +198,7 @@ fn submit(args: &DrillArgs) -> Result {
     let [answer] = args.submit.as_slice() else {
         return submit_several(
             &args.submit,
-            |file| submit_file(args, file)?.map_err(problem_error),
+            |file| submit_file(args, file),
             |progress: &DrillProgress| progress.outcome.is_some(),
             |replies: &[DrillProgress]| {
                 replies.iter().for_each(print_progress);
@@ -381,7 +207,7 @@ fn submit(args: &DrillArgs) -> Result {
         );
     };
 
-    let progress = submit_file(args, answer)?.map_err(refusal)?;
+    let progress = submit_file(args, answer).map_err(with_verdict)?;
     if is_json() {
         return print_json(&progress);
     }
@@ -389,11 +215,9 @@ fn submit(args: &DrillArgs) -> Result {
     Ok(())
 }
 
-/// Like [`submit_share`], for a remote holder's answer in `file`.
-fn submit_file(args: &DrillArgs, file: &Path) -> Result<Result<DrillProgress, Problem>> {
-    let envelope = ShareEnvelope::from_armour(&fetch_request::read_text(file)?)?;
-    let request = fetch_request(args, join(&args.socket)?)?;
-    submit_share(args, &request, &envelope)
+fn submit_file(args: &DrillArgs, file: &Path) -> Result<DrillProgress> {
+    let envelope = ShareEnvelope::from_armour(&read_text(file)?)?;
+    OpenDrill::join(&args.socket)?.submit_share(envelope)
 }
 
 pub(crate) fn print_status(status: &StatusReport, line: &str) -> Result {
@@ -414,9 +238,5 @@ impl DrillArgs {
             holder_keys: &self.holder_keys,
             passphrase_files: &self.passphrase_files,
         }
-    }
-
-    pub(crate) fn has_no_share(&self) -> bool {
-        self.shares.is_empty() && self.pages.is_empty()
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
 
 /// Checks the shares on the command line. On a terminal, then prompts more holders until there are enough shares.
 fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> {
-    if args.has_no_share() {
+    if args.holder_files().is_empty() {
         RequiredInput::SHARE.ensure_can_ask()?;
     }
 
@@ -88,7 +88,7 @@ fn perform(args: &DrillArgs, backup: &StateBackup) -> Result<SignedDrillReport> 
     cli_support::terminal_io::print_line(&format!("time      {now}\n{}", drill::CHECK_THE_CLOCK));
 
     let mut keyboard = SharedKeyboard::default();
-    while let Some(PresentHolder { key, share, .. }) = queue.next_holder(&mut keyboard)? {
+    while let Some(PresentHolder { key, share }) = queue.next_holder(&mut keyboard)? {
         if let Some((path, share)) = share {
             print_share_check(&drill.offer(turn, &key, &share)?, (&path, &key));
         }

@@ -9,9 +9,9 @@
 //!
 //! A drill of the unlock set needs the HSM, so it is an authority session with the purpose `drill`.
 
-mod by_email;
 pub(crate) mod command;
 mod domain;
+mod session;
 
 use std::fmt::Display;
 

@@ -35,6 +35,7 @@ use crate::keys::share_copy::{
     CANNOT_WRITE_SHARE, NewShareCopy, ShareHandOverError, mismatch_error, read_back_error,
 };
 use crate::keys::sharefile::ShareFileLabel;
+use crate::terminal::own_copy::save_beside_key;
 use crate::terminal::{
     CeremonyPrompter, HolderAgreement, HolderSlot, PrompterError, allow_decline,
 };
@@ -313,7 +314,7 @@ impl<'a> InitCeremony<'a> {
             let mut dealt: Vec<_> = own.iter().map(|at| (slots[*at], Vec::new())).collect();
 
             let outcome = self.run_turn(draft, &offer, &mut dealt);
-            let paths: Vec<_> = dealt.iter().flat_map(|(_, files)| files.clone()).collect();
+            let mut paths: Vec<_> = dealt.iter().flat_map(|(_, files)| files.clone()).collect();
             match outcome {
                 Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Postponed)) => {
                     // The holder starts again later, and a share file is never overwritten.
@@ -321,7 +322,7 @@ impl<'a> InitCeremony<'a> {
                     waiting.push_back(at);
                     continue;
                 }
-                outcome => outcome?,
+                outcome => paths.extend(outcome?),
             }
 
             for (at, (_, files)) in own.into_iter().zip(dealt) {
@@ -345,15 +346,16 @@ impl<'a> InitCeremony<'a> {
     }
 
     /// One holder decrypts their key, agrees to the manifest, and takes the share of each of these slots. Each slot
-    /// gets the paths of its copies.
+    /// gets the paths of its copies. Returns the copies on the holder's own medium.
     fn run_turn(
         &mut self,
         draft: &mut ManifestDraft,
         offer: &ManifestOffer,
         slots: &mut [(HolderSlot<'_>, Vec<PathBuf>)],
-    ) -> Result {
+    ) -> Result<Vec<PathBuf>> {
         let key = self.prompter.call_holder(slots[0].0)?;
-        let agreed = allow_decline(&key, self.prompter.turn().take(&key, offer))?;
+        let turn = self.prompter.turn();
+        let agreed = allow_decline(&key, turn.take(&key, offer))?;
         let agreed = agreed.ok_or(PrompterError::Postponed)?;
 
         for (at, (slot, paths)) in slots.iter_mut().enumerate() {
@@ -362,7 +364,14 @@ impl<'a> InitCeremony<'a> {
             }
             self.deal_to(draft, (*slot, &agreed), paths)?;
         }
-        Ok(())
+
+        let files = Vec::from_iter(slots.iter().flat_map(|(_, files)| files.clone()));
+        let mut own_copies = Vec::new();
+        let saved = save_beside_key(&key, &files, turn, &mut own_copies);
+        for path in &own_copies {
+            self.cleanup.add_file(path);
+        }
+        saved.map(|()| own_copies)
     }
 
     /// Writes, reads back and confirms every copy, in the form and with the PIN that the holder chooses.

@@ -8,18 +8,18 @@ use cli_support::fingerprint::{self, TypedFingerprint};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
-use holder::{ReviewLine, split_consent};
+use holder::{RequestToHolder, ReviewLine, split_consent};
 use operator_protocol::operator::{JoinedSplit, OperatorOp, SplitConsentReport, SplitReport};
 use operator_protocol::split_consent::{SplitConsent, SplitConsentRequest};
 use split::{AttestedMember, SplitOrder};
 
-use super::answer::SplitConsentSigner;
 use super::fingerprint_check::{self, TYPED_WORDS};
 use super::member_keys;
-use crate::cli::share_args::{HolderFiles, HolderQueue};
-use crate::cli::{parse_name_and_fingerprint, signers};
-use crate::keys::HolderSecrets;
-use crate::terminal::{EchoTarget, HolderTurn, screens};
+use crate::answers::keyboard::{HoldersAtKeyboard, print_still_open};
+use crate::answers::{AwaitedHolder, OpenRequest};
+use crate::cli::parse_name_and_fingerprint;
+use crate::cli::share_args::HolderFiles;
+use crate::terminal::screens;
 use crate::unlock::fetch_request::{eprint_lines, read_text, write_request_file};
 use crate::unlock::submit_answers::submit_several;
 
@@ -193,10 +193,9 @@ impl JoinSplitArgs {
 
     /// Gives the holders who are here their turns, if signatures are missing. Keeps `report` up to date.
     fn sign(&self, report: &mut SplitReport) -> Result {
-        let signed = match open_consent(report) {
-            Some(consent) if consent.progress.missing > 0 => consent.progress.signed.clone(),
-            _ => return Ok(()),
-        };
+        if open_consent(report).is_none_or(|consent| consent.progress.missing == 0) {
+            return Ok(());
+        }
 
         let request = self.consent_request(report)?;
         let given = HolderFiles {
@@ -204,32 +203,20 @@ impl JoinSplitArgs {
             passphrase_files: &self.passphrase_files,
             ..HolderFiles::default()
         };
-        let turn = given.turn(EchoTarget::Stderr);
-
-        let sign = |key_file: &Path, key: &HolderSecrets| {
-            let signer = SplitConsentSigner {
-                key,
-                key_file,
-                share: None,
-                checkpoint_file: None,
-                turn,
-            };
-            *report = self.submit(signer.sign(&request)?.0)?;
-            Ok(())
-        };
-
-        if !self.holder_keys.is_empty() {
-            signers::sign_in_order(HolderQueue::new(&given)?, sign)?;
-        } else if turn == HolderTurn::AtTerminal
-            && terminal_io::ask_yes("Are the holders here to sign?")?
+        if given.is_empty()
+            && !(given.is_interactive() && terminal_io::ask_yes("Are the holders here to sign?")?)
         {
-            signers::call_until_quorum(
-                (&request.chain.current().unlock, &signed),
-                ("the split", true),
-                sign,
-            )?;
+            return Ok(());
         }
-        Ok(())
+
+        let mut holders = HoldersAtKeyboard::new(&given)?;
+        let further = holders.others_if_none_is_named();
+        let mut open = OpenSplit {
+            args: self,
+            request,
+            report,
+        };
+        holders.answer(&mut open, further)
     }
 
     /// A failure does not take this D-TA out of the split. If the authority does not answer, its `last` report is shown.
@@ -237,8 +224,9 @@ impl JoinSplitArgs {
         let name = self.name.clone();
         let now: Result<SplitReport> = self.socket.call(OperatorOp::SplitGet { name });
         if let Some(consent) = open_consent(now.as_ref().unwrap_or(last)) {
-            signers::print_still_open(
-                ("split", &format!("dta customer join {}", self.name)),
+            print_still_open(
+                "split",
+                &format!("dta customer join {}", self.name),
                 &consent.progress.signed,
                 consent.session.session.expires,
             );
@@ -314,10 +302,11 @@ impl JoinSplitArgs {
     }
 
     fn submit_file(&self, file: &Path) -> Result<SplitReport> {
-        self.submit(SplitConsent::from_armour(&read_text(file)?)?)
+        self.submit(&read_text(file)?)
     }
 
-    fn submit(&self, consent: SplitConsent) -> Result<SplitReport> {
+    fn submit(&self, answer: &[u8]) -> Result<SplitReport> {
+        let consent = SplitConsent::from_armour(answer)?;
         self.socket.call(OperatorOp::SplitSign {
             name: self.name.clone(),
             session: consent.session.to_string(),
@@ -416,6 +405,31 @@ impl JoinSplitArgs {
             "{next} To withdraw the split, run `dta customer join {} --abort`.",
             self.name
         )
+    }
+}
+
+/// A split that waits for its holders' signatures.
+struct OpenSplit<'a> {
+    args: &'a JoinSplitArgs,
+    request: SplitConsentRequest,
+    report: &'a mut SplitReport,
+}
+
+impl OpenRequest for OpenSplit<'_> {
+    fn request(&self) -> RequestToHolder {
+        RequestToHolder::Split(self.request.clone())
+    }
+
+    fn awaited(&self) -> Vec<AwaitedHolder> {
+        let set = &self.request.chain.current().unlock;
+        open_consent(self.report)
+            .map(|consent| AwaitedHolder::signers(set, &consent.progress.signed))
+            .unwrap_or_default()
+    }
+
+    fn submit(&mut self, answer: &[u8]) -> Result {
+        *self.report = self.args.submit(answer)?;
+        Ok(())
     }
 }
 

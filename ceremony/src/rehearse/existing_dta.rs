@@ -229,10 +229,6 @@ impl ExistingDtaRehearsal<'_> {
 
     /// Explains how the rehearsal differs from the real ceremony, before the first screen.
     fn print_introduction(&self, old: SetKind) {
-        let of_set = match old {
-            SetKind::Domain => ".domain",
-            SetKind::Unlock | SetKind::Admin => "",
-        };
         self.runner.print_remark(
             "a throw-away D-TA is used instead of yours, with the same names and the same M of N, but different \
              keys. The real commands now run against it. The plan names those keys, so its hash differs too.",
@@ -247,8 +243,8 @@ impl ExistingDtaRehearsal<'_> {
 
         if self.practise {
             self.runner.print_remark(&format!(
-                "you need none of your own files. When prompted, your key file is NAME.holder and your old share is \
-                 NAME{of_set}.share. The passphrase of every key is the word {PASSPHRASE}. Choose a throw-away PIN.",
+                "you need none of your own files. When prompted, your key file is NAME.holder, and the tool finds your old \
+                 share. The passphrase of every key is the word {PASSPHRASE}. Choose a throw-away PIN.",
             ));
         }
     }

@@ -30,7 +30,7 @@ fn share_instructions(set: SetKind) -> String {
         SetKind::Unlock | SetKind::Domain => "your copy has passed a drill",
     };
     format!(
-        "Copy it onto your own medium, or take the printout. Have it deleted here only after {proof}."
+        "Take it with you, on your own medium or as the printout. Have it deleted here only after {proof}."
     )
 }
 
@@ -124,7 +124,7 @@ impl CeremonyPrompter for TerminalPrompter {
     fn finish_turn(&mut self, slot: HolderSlot<'_>, files: &[PathBuf]) {
         terminal_io::print_line("");
         let text = format!(
-            "Thank you, {}. Your share is on this machine; nobody else can decrypt it:",
+            "Thank you, {}. Your share is in these files; nobody else can decrypt it:",
             slot.holder.name
         );
         print_wrapped("", &text);

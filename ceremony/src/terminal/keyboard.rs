@@ -9,16 +9,14 @@ use std::path::{Path, PathBuf};
 use base::plural::pluralise_with;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use operator_protocol::holder::HolderName;
-use quorum::{HolderKey, HolderSet, ShareIndex};
+use quorum::{HolderSet, ShareIndex};
 
 use super::error::ShareInputError;
 use super::share_request::{HolderShareRequest, ShareCheckOutcome, SuppliedShare};
-use super::{HolderSlot, HolderTurn, PrompterError, prompts, screens};
-use crate::cli::dealt_shares::{OWN_COPY_REMEDY, may_drill};
+use super::{HolderSlot, HolderTurn, PrompterError, holder_files, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::parse_path;
-use crate::keys::sharefile::DecryptedShare;
-use crate::unlock::file_search::share_beside_key;
+use crate::unlock::file_search::find_files;
 
 /// The keyboard that the holders share. It tracks whether somebody is at it, and which key files were used.
 #[derive(Debug, Default)]
@@ -175,7 +173,13 @@ impl SharedKeyboard {
             if request.set.holder_by_key(&key.public().sign_key).is_none() {
                 let stranger = ShareCheckOutcome::UnknownHolder(key.name().to_name(), request.kind);
                 screens::print_verdict(&stranger);
-            } else if let Some(share) = self.ask_for_share(&key, request.set)? {
+                continue;
+            }
+
+            let found = find_files(key.file().and_then(Path::parent));
+            let share =
+                holder_files::ask_for_share(&found, &key, request.set, self.is_drill, |_| None)?;
+            if let Some(share) = share {
                 return Ok(Some(SuppliedShare { key, share }));
             }
         }
@@ -189,25 +193,6 @@ impl SharedKeyboard {
             self.opened.push((path, key.name().clone()));
         }
         Ok(key)
-    }
-
-    /// Opens the share of the holder who has just opened `key`. `None` if the holder gives up.
-    fn ask_for_share(
-        &self,
-        key: &HolderSecrets,
-        set: &HolderSet,
-    ) -> Result<Option<DecryptedShare>, PrompterError> {
-        // A drill tests only the copy that it reads, so the holder chooses that copy.
-        let mut found = share_beside_key(key, set).filter(|_| !self.is_drill);
-        while let Some(answer) = ask_share_file(found.take())? {
-            if self.is_drill && !may_drill(answer.as_ref())? {
-                terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
-            } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
-                return Ok(Some(share));
-            }
-            terminal_io::print_line("Press Enter to let another holder go instead.");
-        }
-        Ok(None)
     }
 
     /// The first named key file that is called after a holder of `set`, and that nobody has opened.
@@ -277,17 +262,6 @@ fn ask_key_file(
     Ok(answer.map(PathBuf::from))
 }
 
-/// Asks for a share, unless the tool has `found` it. `None` for an empty answer.
-pub(crate) fn ask_share_file(found: Option<PathBuf>) -> Result<Option<String>, PrompterError> {
-    if let Some(file) = found {
-        return Ok(Some(prompts::announce_share(&file)));
-    }
-
-    let words = [prompts::ON_PAPER];
-    let typed = prompts::ask_file("Share file, or paper: ", &words, RequiredInput::SHARE)?;
-    Ok(Some(typed).filter(|typed| !typed.is_empty()))
-}
-
 /// The holder to whom a share belongs, if the name of its file tells.
 fn owner_of<'a>(share: &Path, request: HolderShareRequest<'a>) -> Option<&'a str> {
     Some(request.set.holder(parse_path(share)?.index)?.name.as_str())
@@ -302,21 +276,6 @@ fn wait_for_leave() -> Result<(), PrompterError> {
     );
     terminal_io::clear();
     Ok(left.map(drop)?)
-}
-
-/// Asks for a key file until one opens whose signing key `fits`. `wrong` explains why another does not.
-pub(crate) fn ask_for_matching_key(
-    prompt: &str,
-    fits: impl Fn(&HolderKey) -> bool,
-    wrong: &str,
-) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
-    screens::ask_for_key(prompt, None, |key| match fits(&key.public().sign_key) {
-        true => Ok(()),
-        false => Err(PrompterError::UnexpectedHolder {
-            have: key.name().clone(),
-            why: wrong.to_owned(),
-        }),
-    })
 }
 
 /// The line that calls the next holder, once `have` shares are accepted.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`HolderTurn`] | a holder sees what is asked and agrees, and only then does the key sign |
 //! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
+//! | `holder_files`, `own_copy` | find a holder's key and share; save a new share beside the key |
 //! | `keyboard` | calls the holders of every ceremony, one after another |
 //! | [`TerminalPrompter`], [`AdminTerminalPrompter`], [`ScriptedPrompter`] | the prompters |
 //! | [`practice`] | holders who rehearse |
@@ -13,10 +14,12 @@
 
 mod admin_prompter;
 mod error;
+pub(crate) mod holder_files;
 mod holder_turn;
 mod interactive;
 pub mod interrupt;
 pub(crate) mod keyboard;
+pub(crate) mod own_copy;
 mod paper_copies;
 pub mod practice;
 mod prompter;

@@ -6,12 +6,14 @@ use base::{Error, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{self, AwaitedParty};
 use operator_protocol::operator::{AuthorityState, OperatorOp, StatusReport};
-use operator_protocol::session::{SessionRequest, ShareEnvelope};
+use operator_protocol::session::SessionRequest;
 use operator_protocol::temporary_holder;
 use serde_json::json;
 
-use super::answer_exchange::{self, AWAIT_ANSWERS, AnswerOutcome};
 use super::fetch_request;
+use super::open_unlock::OpenUnlock;
+use crate::answers::OpenRequest;
+use crate::answers::directory::{self, AWAIT_ANSWERS};
 use crate::change::driver::MAX_OPEN_MINUTES;
 
 /// `dta unlock --remote-holders`. It succeeds on an unlocked D-TA, because holders at the machine may have finished.
@@ -25,7 +27,7 @@ pub(super) fn run(socket: &OperatorSocketArgs) -> Result {
         ensure_real_holders(&status, name)?;
         unlock(socket, &request_file)?;
     }
-    answer_exchange::remove_request(&request_file)?;
+    directory::remove_request(&request_file)?;
     output::print(&socket.status()?, |_| println!("unlocked"))
 }
 
@@ -50,32 +52,16 @@ pub fn ensure_real_holders(status: &StatusReport, instance: &str) -> Result {
 /// directory. Succeeds once the D-TA is unlocked.
 pub fn unlock(socket: &OperatorSocketArgs, request_file: &Path) -> Result {
     let request = open_for_a_day(socket)?;
-    let mut submit = |answer: &ShareEnvelope| submit_new(socket, &request, answer);
-    if answer_exchange::exchange(&request, request_file, &mut submit)?.is_some() {
+    let mut open = OpenUnlock::new(socket, request.clone());
+    open.status = Some(socket.status()?);
+    directory::exchange(&mut open, &request, request_file)?;
+    if open.awaited().is_empty() {
         return Ok(());
     }
 
     let details =
         json!({ "request_file": request_file, "expires": request.session.session.expires });
     Err(waiting_error(&socket.status()?, details).remedy_is(AWAIT_ANSWERS))
-}
-
-/// Submits an answer, unless an earlier run has.
-fn submit_new(
-    socket: &OperatorSocketArgs,
-    request: &SessionRequest,
-    answer: &ShareEnvelope,
-) -> Result<AnswerOutcome<()>> {
-    if has_answered(&socket.status()?, answer.holder.as_str()) {
-        return Ok(AnswerOutcome::Counted);
-    }
-
-    let reply = fetch_request::submit_share(socket, &request.session, answer)?;
-    Ok(match reply {
-        Ok(reply) if reply.status.state == AuthorityState::Unlocked => AnswerOutcome::Completed(()),
-        Ok(_) => AnswerOutcome::Counted,
-        Err(problem) => AnswerOutcome::Refused(problem),
-    })
 }
 
 /// The error of a guided command that waits for the holders' shares. `details` are further members of its JSON.

@@ -1,29 +1,29 @@
-//! `dta unlock`: one holder gives one share to a sealed authority, over its socket. `dta answer` does the same with
-//! armoured text.
+//! `dta unlock`: one holder gives one share to a sealed authority, over its socket.
 
-use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use base::{Error, Result, files};
+use base::error::{conflict, usage};
+use base::{Error, Result};
 use clap::builder::Resettable;
-use cli_support::operator_client::{
-    OperatorSocketArgs, manifest_chain, problem_error, share_refused,
-};
+use cli_support::operator_client::{OperatorSocketArgs, ShareRefused, manifest_chain};
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, print_wrapped};
+use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use operator_protocol::operator::{AuthorityState, OperatorOp, ShareSubmitReply, StatusReport};
-use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope};
-use quorum::Name;
+use operator_protocol::session::{SessionPurpose, SessionRequest};
+use quorum::ManifestChain;
 use serde_json::{Value, json};
-use wire::Problem;
 
-use super::holder_answer::{AnswerOutput, HolderWithShare};
+use super::open_unlock::OpenUnlock;
 use super::watch::{self, UnlockWaitArgs};
-use super::{HolderCheckpointStore, by_email, fetch_request, restore_warning};
+use super::{by_email, fetch_request, restore_warning};
+use crate::answers::keyboard::{self, FurtherHolders};
+use crate::answers::turn::Respondent;
+use crate::answers::{AwaitedHolder, OpenRequest};
+use crate::change::reshare::answer::NewShareOptions;
 use crate::cli::share_args::HolderShareArgs;
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::{DecryptedShare, ShareFileError, ShareFileName};
-use crate::terminal::{EchoTarget, HolderTurn, ShareInputError, SuppliedShare, screens};
+use crate::keys::sharefile::DecryptedShare;
+use crate::terminal::{EchoTarget, HolderTurn, screens};
 
 /// Unlock a sealed D-TA with its holders' shares.
 ///
@@ -70,22 +70,11 @@ pub struct UnlockArgs {
     wait: UnlockWaitArgs,
 }
 
-/// A holder who gives a share to an unlock or a drill.
-pub(crate) struct ShareResponder<'a> {
-    /// The holder's checkpoint file, if `--seen` names one.
-    pub(crate) checkpoint_file: Option<&'a Path>,
-    pub(crate) key_file: &'a Path,
-    pub(crate) passphrase_file: Option<&'a Path>,
-    pub(crate) purpose: SessionPurpose,
-    pub(crate) source: SessionRequestSource<'a>,
-    pub(crate) output: AnswerOutput<'a>,
-}
-
-/// Where the request comes from.
-pub(crate) enum SessionRequestSource<'a> {
-    Socket(&'a OperatorSocketArgs),
-    Text(&'a SessionRequest),
-}
+const FILES: RequiredInput = RequiredInput {
+    what: "a holder's key and share",
+    remedy: "pass --holder-key, and --share or --paper; or run it on a terminal. If the holders are elsewhere, pass \
+             --remote-holders",
+};
 
 pub fn run_unlock(args: UnlockArgs) -> Result {
     if args.remote_holders {
@@ -93,40 +82,10 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
         return by_email::run(&args.socket);
     }
 
-    // Mistakes in the holder's files come before an authority that does not answer. `submit_share` then tries again.
-    let mut is_checked = false;
-    if let Ok(Ok(status)) = args.socket.try_call(OperatorOp::Status {}) {
-        args.check_restore(&status)?;
-        is_checked = true;
-    }
-
-    match &args.holder_key {
-        Some(key_file) if args.source.is_named() => {
-            let responder = args.share_responder(key_file);
-            args.submit_share(&responder, responder.open(&args.source)?, is_checked)
-        }
-        _ => {
-            let (key_file, supplied) = super::interactive::ask_for_key_and_share(&args)?;
-            args.submit_share(&args.share_responder(&key_file), supplied, is_checked)
-        }
-    }
+    args.give_share().map_err(with_verdict)
 }
 
 impl UnlockArgs {
-    fn share_responder<'a>(&'a self, key_file: &'a Path) -> ShareResponder<'a> {
-        ShareResponder {
-            checkpoint_file: self.seen.as_deref(),
-            key_file,
-            passphrase_file: self.passphrase_file.as_deref(),
-            purpose: SessionPurpose::Unlock,
-            source: SessionRequestSource::Socket(&self.socket),
-            output: AnswerOutput {
-                file: None,
-                json: is_json(),
-            },
-        }
-    }
-
     fn check_restore(&self, status: &StatusReport) -> Result {
         restore_warning::print_restore_notice(status);
         if self.confirmed {
@@ -135,158 +94,120 @@ impl UnlockArgs {
         restore_warning::confirm_hsm_takeover(status, self.yes)
     }
 
-    fn submit_share(
-        &self,
-        responder: &ShareResponder<'_>,
-        supplied: SuppliedShare,
-        is_restore_checked: bool,
-    ) -> Result {
-        if !is_restore_checked {
-            self.check_restore(&self.socket.call(OperatorOp::Status {})?)?;
+    /// One holder's turn. The session opens only once the holder's files have, so that a mistake costs none of its time.
+    fn give_share(&self) -> Result {
+        // Mistakes in the holder's files come before an authority that does not answer.
+        let early = self
+            .socket
+            .try_call(OperatorOp::Status {})
+            .ok()
+            .and_then(Result::ok);
+        if let Some(status) = &early {
+            self.check_restore(status)?;
+        }
+        let (key, share) = self.open_files()?;
+        if early.is_none() {
+            self.check_restore(&self.socket.status()?)?;
         }
 
-        let (request, envelope, asked) = responder.answer(&supplied.key, &supplied.share)?;
-        // Wipe the key and the share before the wait for other holders.
-        drop(supplied);
-        let reply = fetch_request::submit_share(&self.socket, &request.session, &envelope)?;
-        let reply = reply.map_err(refusal)?;
-        report(self, &request, (&reply, &asked))
-    }
-}
-
-impl ShareResponder<'_> {
-    /// Writes the answer as armoured text, for any channel.
-    pub(crate) fn write_answer(&self, source: &HolderShareArgs) -> Result {
-        let SuppliedShare { key, share } = &self.open(source)?;
-        self.write_answer_with(key, share).map(drop)
-    }
-
-    /// Writes the answer as armoured text, with a key and a share that are open already.
-    pub(crate) fn write_answer_with(
-        &self,
-        key: &HolderSecrets,
-        share: &DecryptedShare,
-    ) -> Result<Value> {
-        let (_, envelope, asked) = self.answer(key, share)?;
-        self.output.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
-            "Wrote {file}. Send it to the operator before the request expires. Any channel will do, because only the \
-             D-TA can decrypt it."
-        )])
-    }
-
-    fn open(&self, source: &HolderShareArgs) -> Result<SuppliedShare> {
-        let unusable = |error| unusable_share_error(self, source, error);
-        // Nobody should type a passphrase and only then learn that it was for nothing.
-        if self.passphrase_file.is_none() {
-            source.precheck().map_err(unusable)?;
-            self.output.file.map(files::ensure_absent).transpose()?;
-            if let SessionRequestSource::Socket(socket) = self.source
-                && terminal_io::can_ask()
-            {
-                super::interactive::ensure_sealed(socket)?;
-            }
-        }
-
-        let key = screens::open_key(self.key_file, self.passphrase_file)?;
-        let share = source.open(&key).map_err(unusable)?;
-        Ok(SuppliedShare { key, share })
-    }
-
-    fn answer(
-        &self,
-        key: &HolderSecrets,
-        share: &DecryptedShare,
-    ) -> Result<(SessionRequest, ShareEnvelope, Value)> {
-        let request = match self.source {
-            SessionRequestSource::Text(request) => request.clone(),
-            SessionRequestSource::Socket(socket) => fetch_request::open_or_join(socket)?,
-        };
-
-        // Standard output may carry the answer or JSON.
-        let is_stdout_taken =
-            matches!(self.source, SessionRequestSource::Text(_)) || self.output.json;
-        let echo = if is_stdout_taken {
+        let mut open = OpenUnlock::new(&self.socket, fetch_request::open_or_join(&self.socket)?);
+        let echo = if is_json() {
             EchoTarget::Stderr
         } else {
             EchoTarget::Stdout
         };
-        let holder = HolderWithShare {
-            checkpoint_file: HolderCheckpointStore::for_key(self.key_file, self.checkpoint_file),
-            key,
-            share,
-            turn: HolderTurn::new(self.passphrase_file.is_some(), echo),
+        let turn = HolderTurn::new(self.passphrase_file.is_some(), echo);
+        let answer = Respondent::new(&key, Some(&share), self.seen.as_deref(), turn)
+            .answer(&open.request(), &mut NewShareOptions::default())?
+            .expect("a holder with a share has something to give");
+
+        // Wipe the key and the share before the wait for other holders.
+        drop((key, share));
+        let reply = open.submit_share(answer.text.as_bytes())?;
+        report(self, &open.request, &reply, &answer.report["asked"])
+    }
+
+    /// Opens the holder's key and share, and asks for whichever the command line does not name.
+    fn open_files(&self) -> Result<(HolderSecrets, DecryptedShare)> {
+        let unusable = |error| {
+            self.source
+                .unusable_error(error, || manifest_chain(&self.socket).ok())
         };
+        let is_complete = self.holder_key.is_some() && self.source.is_named();
+        if !is_complete {
+            FILES.ensure_can_ask()?;
+        }
 
-        let (envelope, asked) =
-            holder.encrypt_share_for(&request, self.purpose, |verdict, why| {
-                refused(self, verdict, why)
-            })?;
-        Ok((request, envelope, asked))
+        // Nobody should type a passphrase and only then learn that it was for nothing.
+        if self.passphrase_file.is_none() {
+            self.source.precheck().map_err(unusable)?;
+        }
+        if let Some(key_file) = self.holder_key.as_ref().filter(|_| is_complete) {
+            if self.passphrase_file.is_none() && terminal_io::can_ask() {
+                self.ensure_sealed()?;
+            }
+            let key = screens::open_key(key_file, self.passphrase_file.as_deref())?;
+            let share = self.source.open(&key).map_err(unusable)?;
+            return Ok((key, share));
+        }
+
+        let (awaited, chain) = self.ensure_sealed()?;
+        let _quiet = EchoOffGuard::begin();
+        let manifest = chain.current();
+        let why = format!(
+            "The D-TA {} is sealed, as after every start and every `dta lock`. It issues nothing until {} holders have \
+             given their shares.",
+            manifest.authority,
+            manifest.unlock.threshold()
+        );
+        print_wrapped("", &why);
+
+        let key = match &self.holder_key {
+            Some(file) => screens::open_key(file, self.passphrase_file.as_deref())?,
+            None => keyboard::call_holder(&awaited, FurtherHolders::UntilEnough)?
+                .expect("only Ctrl-C ends this call"),
+        };
+        let share = if self.source.is_named() {
+            self.source.open(&key).map_err(unusable)?
+        } else {
+            keyboard::ensure_awaited(&awaited, &key)?;
+            keyboard::ask_for_share(&key, &chain, SessionPurpose::Unlock)?.ok_or_else(|| {
+                usage("an unlock needs your share").remedy_is("let another holder run this command")
+            })?
+        };
+        Ok((key, share))
+    }
+
+    /// The holders whose shares the authority needs, and its manifests.
+    fn ensure_sealed(&self) -> Result<(Vec<AwaitedHolder>, ManifestChain)> {
+        let status = self.socket.status()?;
+        let chain = manifest_chain(&self.socket)?;
+        if status.state == AuthorityState::Unlocked {
+            let done = format!("{} is already unlocked", chain.current().authority);
+            return Err(conflict(done).remedy_is("no more shares are needed"));
+        }
+        Ok((
+            AwaitedHolder::unlockers(&chain.current().unlock, &status.accepted),
+            chain,
+        ))
     }
 }
 
-/// The error for a share that cannot be opened.
-fn unusable_share_error(
-    args: &ShareResponder<'_>,
-    source: &HolderShareArgs,
-    error: ShareInputError,
-) -> Error {
-    let Some(verdict) = error.verdict() else {
-        return Error::from(error);
-    };
-
-    let owner = match error {
-        ShareInputError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
-        _ => None,
-    };
-    let why = match owner {
-        Some(owner) => format!("{error}; its file name suggests that it belongs to {owner}"),
-        None => error.to_string(),
-    };
-    refused(args, verdict, why).with_remedy(error.remedy())
-}
-
-/// The share's holder, going by the set and index in the file name.
-fn owner(args: &ShareResponder<'_>, source: &HolderShareArgs) -> Option<Name> {
-    let file = source.file()?.file_name()?;
-    let name: ShareFileName = file.to_str()?.parse().ok()?;
-    let chain = match args.source {
-        SessionRequestSource::Text(request) => &request.chain,
-        SessionRequestSource::Socket(socket) => &manifest_chain(socket).ok()?,
-    };
-    let (_, set) = chain.find_set(&name.set_id)?;
-    Some(set.holder(name.index)?.name.clone())
-}
-
-/// The error for a refused share. With `--json` it also prints the verdict, which is the command's result.
-fn refused(args: &ShareResponder<'_>, verdict: &str, why: impl Display) -> Error {
-    match print_verdict(args.output.json, verdict) {
-        Ok(()) => share_refused(verdict, why),
-        Err(unprintable) => unprintable,
-    }
-}
-
-fn print_verdict(json: bool, verdict: &str) -> Result {
-    if json {
-        print_json(&json!({ "verdict": verdict }))
-    } else {
-        Ok(())
-    }
-}
-
-/// The authority's refusal of an answer.
-pub(crate) fn refusal(problem: Problem) -> Error {
-    let verdict = problem.extension("verdict").and_then(|word| word.as_str());
-    match verdict.map_or(Ok(()), |verdict| print_verdict(is_json(), verdict)) {
-        Ok(()) => problem_error(problem),
-        Err(unprintable) => unprintable,
+/// With `--json`, prints the verdict of a refused share, which is the command's result. Returns the error to report.
+pub(crate) fn with_verdict(error: Error) -> Error {
+    match error.downcast_ref::<ShareRefused>().filter(|_| is_json()) {
+        Some(refused) => print_json(&json!({ "verdict": refused.verdict }))
+            .err()
+            .unwrap_or(error),
+        None => error,
     }
 }
 
 fn report(
     args: &UnlockArgs,
     request: &SessionRequest,
-    (reply, asked): (&ShareSubmitReply, &Value),
+    reply: &ShareSubmitReply,
+    asked: &Value,
 ) -> Result {
     if is_json() {
         let mut reply = json!(reply);

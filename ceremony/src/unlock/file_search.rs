@@ -3,7 +3,6 @@
 use std::collections::{HashSet, VecDeque};
 use std::path::{Path, PathBuf};
 
-use base::files::low_level::parent_directory;
 use quorum::{Holder, HolderSet};
 
 use crate::keys::{HolderSecrets, paper};
@@ -48,16 +47,14 @@ pub(crate) fn find_files<'a>(near: impl IntoIterator<Item = &'a Path>) -> FileSe
         .chain(["/media", "/run/media", "/mnt"].map(PathBuf::from));
 
     let mut seen = HashSet::new();
-    let files = places
-        .flat_map(|place| walk(place, MAX_DEPTH))
-        .filter(|file| {
-            file.canonicalize()
-                .is_ok_and(|real| real.is_file() && seen.insert(real))
-        });
+    let files = places.flat_map(walk).filter(|file| {
+        file.canonicalize()
+            .is_ok_and(|real| real.is_file() && seen.insert(real))
+    });
     FileSearchResults(files.collect())
 }
 
-fn walk(place: PathBuf, max_depth: usize) -> Vec<PathBuf> {
+fn walk(place: PathBuf) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut left = MAX_ENTRIES;
     let mut directories = VecDeque::from([(place, 1)]);
@@ -80,7 +77,7 @@ fn walk(place: PathBuf, max_depth: usize) -> Vec<PathBuf> {
             }
             if ENDINGS.iter().any(|ending| name.ends_with(ending)) {
                 found.push(entry.path());
-            } else if depth < max_depth && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            } else if depth < MAX_DEPTH && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 directories.push_back((entry.path(), depth + 1));
             }
         }
@@ -109,12 +106,4 @@ pub(crate) fn identify_share<'f>(
     let first = own.next()?;
     own.all(|other| other.file_name() == first.file_name())
         .then_some(*first)
-}
-
-/// Like [`identify_share`], in the folder of the key file. On a machine that holders share, other folders are not this
-/// holder's.
-pub(crate) fn share_beside_key(key: &HolderSecrets, set: &HolderSet) -> Option<PathBuf> {
-    let beside = FileSearchResults(walk(parent_directory(key.file()?).to_owned(), 1));
-    let shares = Vec::from_iter(beside.with_extension("share"));
-    identify_share(&shares, key, set).map(Path::to_owned)
 }

@@ -1,151 +1,54 @@
-//! The parts that all holders' answers share: the holder's inputs, and the reply.
+//! A holder gives a share to an unlock or a drill. The other kinds of answer share its report and its evidence.
 
-use std::fmt::Display;
-use std::path::Path;
-
-use base::files::{self, FileVisibility};
-use base::{Error, ExitKind, Result};
-use cli_support::output::print_json;
+use base::{Error, Result};
+use cli_support::operator_client::share_refused;
 use operator_protocol::log_names::verifier_for_all_nodes;
-use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope};
+use operator_protocol::session::{SessionPurpose, SessionRequest};
 use serde_json::{Value, json};
 
-use super::fetch_request::eprint_wrapped;
-use super::{
-    HolderCheckpointStore, IncomingSessionWithShare, SessionRefusal, VerifiedSession,
-    verify_with_share,
-};
-use crate::cli::share_args::HolderFiles;
-use crate::cli::share_copy_args::ShareCopyFlags;
-use crate::keys::HolderSecrets;
+use super::{IncomingSessionWithShare, SessionRefusal, VerifiedSession, verify_with_share};
+use crate::answers::turn::{Answer, Respondent};
 use crate::keys::sharefile::DecryptedShare;
-use crate::terminal::{EchoTarget, HolderTurn, screens};
+use crate::terminal::screens;
 
-/// The command-line arguments of a holder who answers a proposal.
-pub(crate) struct HolderAnswerOptions<'a> {
-    /// The plan that the holder has reviewed.
-    pub(crate) plan: &'a Path,
-    pub(crate) files: HolderFiles<'a>,
-    /// The holder's checkpoint file, if `--seen` names one.
-    pub(crate) checkpoint_file: Option<&'a Path>,
-    pub(crate) copies: ShareCopyFlags<'a>,
-    /// New holders who need not confirm.
-    pub(crate) waived: &'a [String],
-    /// The names and fingerprints that a script passes with `--fingerprint`.
-    pub(crate) fingerprints: &'a [(String, String)],
-    /// Where new shares are written.
-    pub(crate) directory: &'a Path,
-    pub(crate) output: AnswerOutput<'a>,
-}
-
-impl HolderAnswerOptions<'_> {
-    /// How the holder agrees. Standard output may carry the answer.
-    pub(crate) fn turn(&self) -> HolderTurn {
-        self.files.turn(EchoTarget::Stderr)
-    }
-
-    pub(crate) fn is_interactive(&self) -> bool {
-        self.turn() == HolderTurn::AtTerminal
-    }
-
-    pub(crate) fn key_file(&self) -> Result<&Path> {
-        match self.files.holder_keys {
-            [path] => Ok(path),
-            _ => Err(Error::new(
-                ExitKind::Usage,
-                "one holder answers at a time: exactly one --holder-key is needed",
-            )),
+/// Checks a request against what the holder knows, shows it, and encrypts the share to the session.
+pub(crate) fn give_share(
+    holder: &Respondent<'_>,
+    share: &DecryptedShare,
+    request: &SessionRequest,
+    purpose: SessionPurpose,
+) -> Result<Answer> {
+    let question = IncomingSessionWithShare {
+        session: &request.session,
+        chain: &request.chain,
+        purpose,
+        now: screens::wall_clock(),
+        checkpoint_file: &holder.checkpoint_file.load()?,
+        holder: holder.key,
+        share,
+    };
+    let answerable = verify_with_share(question).map_err(|error| match error.verdict() {
+        Some(verdict) => share_refused(verdict, &error).with_remedy(error.remedy()),
+        None if matches!(error, SessionRefusal::Log(_)) => {
+            let remedy = format!(
+                "{}. The whole command is `dta holder forget-log --holder-key FILE --authority {}`",
+                error.remedy().unwrap_or_default(),
+                request.chain.authority_id()
+            );
+            Error::from(error).remedy_is(remedy)
         }
-    }
-}
+        None => Error::from(error),
+    })?;
+    let verified = answerable.verified();
 
-/// Where an answer goes.
-#[derive(Clone, Copy)]
-pub(crate) struct AnswerOutput<'a> {
-    /// A new file, or `None` for standard output.
-    pub(crate) file: Option<&'a Path>,
-    pub(crate) json: bool,
-}
+    let agreed = holder.turn.take(holder.key, &answerable)?;
 
-impl AnswerOutput<'_> {
-    /// Delivers the armoured `text`. With `--json` it adds the members of `report`. Otherwise it prints `advice` about
-    /// the file. Returns the whole report.
-    pub(crate) fn deliver(
-        self,
-        text: &str,
-        mut report: Value,
-        advice: impl FnOnce(&dyn Display) -> Vec<String>,
-    ) -> Result<Value> {
-        match self.file {
-            Some(path) => {
-                files::create(path, text.as_bytes(), FileVisibility::Public)?;
-                report["answer_file"] = json!(path.to_string_lossy());
-            }
-            None => report["answer"] = json!(text),
-        }
+    // Save before the share leaves, so that a later rollback past this session is detected.
+    let seen = verified.updated_checkpoint_file(signed_note(verified));
+    holder.checkpoint_file.save(&seen)?;
 
-        match self.file {
-            _ if self.json => print_json(&report)?,
-            Some(path) => advice(&path.display())
-                .iter()
-                .try_for_each(|line| eprint_wrapped(line))?,
-            None => print!("{text}"),
-        }
-        Ok(report)
-    }
-}
-
-/// A holder with an opened share.
-pub(crate) struct HolderWithShare<'a> {
-    pub(crate) checkpoint_file: HolderCheckpointStore,
-    pub(crate) key: &'a HolderSecrets,
-    pub(crate) share: &'a DecryptedShare,
-    pub(crate) turn: HolderTurn,
-}
-
-impl HolderWithShare<'_> {
-    /// Checks a request against what the holder knows, gives the holder a turn, and encrypts the share to the session.
-    /// Also returns what was requested, for `--json`.
-    pub(crate) fn encrypt_share_for(
-        &self,
-        request: &SessionRequest,
-        purpose: SessionPurpose,
-        refused: impl FnOnce(&str, &SessionRefusal) -> Error,
-    ) -> Result<(ShareEnvelope, Value)> {
-        let question = IncomingSessionWithShare {
-            session: &request.session,
-            chain: &request.chain,
-            purpose,
-            now: screens::wall_clock(),
-            checkpoint_file: &self.checkpoint_file.load()?,
-            holder: self.key,
-            share: self.share,
-        };
-        let forget = format!(
-            "`dta holder forget-log --holder-key FILE --authority {}`",
-            request.chain.authority_id()
-        );
-        let answerable = verify_with_share(question).map_err(|error| match error.verdict() {
-            Some(verdict) => refused(verdict, &error).with_remedy(error.remedy()),
-            None if matches!(error, SessionRefusal::Log(_)) => {
-                let remedy = error.remedy().unwrap_or_default();
-                Error::from(error).remedy_is(format!("{remedy}. The whole command is {forget}"))
-            }
-            None => Error::from(error),
-        })?;
-
-        let agreed = self.turn.take(self.key, &answerable)?;
-
-        // Save before the share leaves, so that a later rollback past this session is detected.
-        self.checkpoint_file.save(
-            &answerable
-                .verified()
-                .updated_checkpoint_file(signed_note(answerable.verified())),
-        )?;
-
-        let asked = request_report(answerable.verified());
-        Ok((agreed.give_share()?, asked))
-    }
+    let report = json!({ "asked": request_report(verified) });
+    Ok(Answer::new(agreed.give_share()?.to_armour(), report))
 }
 
 /// The request for `--json`: the session's fields and the notes for the holder.

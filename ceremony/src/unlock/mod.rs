@@ -2,7 +2,6 @@
 //!
 //! The crate `holder` has the holder's checks. This module adds the terminal and the files.
 
-pub mod answer_exchange;
 pub mod by_email;
 mod checkpoint_file;
 pub mod checkpoint_history;
@@ -10,7 +9,7 @@ pub(crate) mod command;
 pub(crate) mod fetch_request;
 pub(crate) mod file_search;
 pub(crate) mod holder_answer;
-pub(crate) mod interactive;
+mod open_unlock;
 pub mod restore_warning;
 mod session;
 pub(crate) mod share_lookup;

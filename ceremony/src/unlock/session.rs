@@ -15,7 +15,7 @@ use quorum::Name;
 use serde_json::json;
 use wire::Problem;
 
-use super::command::{print_reply, refusal};
+use super::command::{print_reply, with_verdict};
 use super::fetch_request::{self, read_text};
 use super::submit_answers::submit_several;
 use super::watch::{self, UnlockWaitArgs};
@@ -246,7 +246,8 @@ fn submit(args: &SessionSubmitArgs) -> Result {
         );
     };
 
-    let reply = submit_file(&args.socket, answer)?.map_err(refusal)?;
+    let reply = submit_file(&args.socket, answer)?
+        .map_err(|problem| with_verdict(problem_error(problem)))?;
     if is_json() {
         return print_json(&reply);
     }

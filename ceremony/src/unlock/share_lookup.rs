@@ -9,25 +9,8 @@ use holder::session::pins_a_manifest;
 use quorum::{ManifestChain, ShareHeader};
 
 use super::file_search::{self, is_named_for};
-use crate::cli::share_args::{HolderFiles, HolderShareArgs, open_keys};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, ShareFileError};
-
-/// Opens one holder's key, and returns it with the share that was given, or else with the result of [`find_own_share`].
-pub(crate) fn open_key(
-    given: &HolderFiles<'_>,
-    chain: &ManifestChain,
-) -> Result<(HolderSecrets, Option<ShareHeader>)> {
-    let shares = HolderShareArgs::all_from(given);
-    shares.iter().try_for_each(HolderShareArgs::precheck)?;
-    let key = open_keys(given.holder_keys, given.passphrase_files)?.remove(0);
-
-    let header = match shares.first() {
-        Some(share) => Some(share.decrypt(&key)?.header()),
-        None => find_own_share(&key, chain)?,
-    };
-    Ok((key, header))
-}
 
 /// Looks for this key's share of the chain's current set, and warns if there is none.
 ///
@@ -68,7 +51,8 @@ pub(crate) fn find_own_share(
     }
     terminal_io::print_diagnostic(
         "warning: ",
-        "your share was not found, so it cannot be used to verify the request; pass --share or --paper",
+        "your share was not found, so it cannot be used to verify the request; keep it beside your key file, or \
+         pass it to `dta answer` with --share or --paper",
     );
     Ok(None)
 }
@@ -79,8 +63,8 @@ fn not_in_chain(share: &Path) -> Error {
         share.display()
     ))
     .remedy_is(
-        "if this share is from a reshare that was aborted, pass your current share with --share or --paper; \
-         otherwise do not answer, and call the other holders",
+        "if this share is from a reshare that was aborted, pass your current share to `dta answer` with --share \
+         or --paper; otherwise do not answer, and call the other holders",
     )
 }
 

@@ -305,12 +305,20 @@ fn remedy_of(problem: &Problem) -> Option<String> {
     own.or(of_type).map(str::to_owned)
 }
 
-/// The error for a refused share, with its documented verdict and the reason.
+/// A refused share, with its documented verdict and the reason.
+#[derive(Debug, thiserror::Error)]
+#[error("share refused, {verdict}: {why}")]
+pub struct ShareRefused {
+    pub verdict: String,
+    why: String,
+}
+
 pub fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
-    Error::new(
-        ExitKind::Refused,
-        format!("share refused, {verdict}: {why}"),
-    )
+    let refusal = ShareRefused {
+        verdict: verdict.to_owned(),
+        why: why.to_string(),
+    };
+    Error::new(ExitKind::Refused, refusal)
 }
 
 /// Sends `op`, unless the authority is too old for this command. Only a status has the authority's version, so a command

@@ -631,16 +631,9 @@ impl<'a> GuidedInit<'a> {
         let kind = if is_trial { "trial D-TA" } else { "D-TA" };
         terminal_io::print_line(&format!("\nThe {kind} {name} is unlocked."));
         self.print_address(terminal_io::print_line);
-        let shares = match self.is_remote || !self.out.exists() {
-            true => "Each holder keeps their share".to_owned(),
-            false => format!(
-                "Each holder copies their share from {}, and keeps it",
-                self.out.display()
-            ),
-        };
         print_wrapped(
             "",
-            &format!("{shares}: the D-TA must be unlocked by its holders after every restart."),
+            "Each holder keeps their share: the D-TA must be unlocked by its holders after every restart.",
         );
 
         if let Some(log) = step_log::path().filter(|_| is_trial) {

@@ -196,7 +196,7 @@ impl DtaRestore<'_> {
         terminal_io::print_line("\nAfter a recovery:");
         let next = |what: &str| print_wrapped("  - ", what);
         next(&format!(
-            "each holder copies their new share from {}. Delete the original only after the holder's copy has \
+            "delete a new share from {} only after the copy beside its holder's key file has \
              passed a drill. If the old HSM is found, destroy its keys.",
             self.records_dir().display()
         ));

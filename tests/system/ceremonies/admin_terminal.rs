@@ -116,10 +116,9 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     answer_attendance(&mut terminal, &["y", "n", "n"]);
     terminal.expect("error: only 1 holder of the new set is here; 2 are needed");
     answer_attendance(&mut terminal, &["y"; 3]);
-    let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
     terminal.answer("no more holders):", "ann.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("Share file, or paper:", &share("ann"));
+    terminal.expect("Share file: ");
     terminal.answer("[y/N]", "n");
     terminal.answer("Press Enter, then leave", "");
     come_with_shares(&mut terminal, &dta, &["bea", "cleo"], ("admin-1", true));
@@ -139,6 +138,7 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
 
     // The others go on without her. Their key files are not called after them, and are offered in turn.
+    let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
     let bea = share("bea");
     let cleo = share("cleo");
     let mut again = [&reset[..], &["--share", &bea, "--share", &cleo]].concat();
@@ -224,10 +224,11 @@ fn come_with_shares(
 ) {
     for (at, holder) in holders.iter().enumerate() {
         let share = share_of(dta, holder, directory);
-        let share = share.strip_prefix(dta.path("")).unwrap();
         terminal.answer("no more holders):", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer("Share file, or paper:", &share.display().to_string());
+        terminal
+            .expect("Share file: ")
+            .expect(share.file_name().unwrap().to_str().unwrap());
         if holders[..at].contains(holder) {
             continue;
         }

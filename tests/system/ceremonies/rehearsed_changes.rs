@@ -131,13 +131,10 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
     terminal.expect("The passphrase of");
     terminal.expect("every key is the word rehearsal");
     for number in [1, 3] {
-        terminal.expect("Old share");
-        terminal.answer("Key file:", &format!("practising-holder-{number}.holder"));
+        terminal.expect("Not answered yet: ");
+        terminal.answer("Key file (", &format!("practising-holder-{number}.holder"));
         terminal.answer("Passphrase for", "rehearsal");
-        terminal.answer(
-            "Share file, or paper:",
-            &format!("practising-holder-{number}.share"),
-        );
+        terminal.expect("Share file: ");
         for name in ["practising-new-2", "xena", "yves"] {
             terminal
                 .expect(&format!("The fingerprint of {name}"))
@@ -151,7 +148,7 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
         }
         terminal.answer("Press Enter, then leave the keyboard.", "");
     }
-    terminal.answer("Key file:", "practising-new-2.holder");
+    terminal.answer("Key file (", "practising-new-2.holder");
     terminal.answer("Passphrase for", "rehearsal");
     terminal.agree().answer("PIN:", "");
     terminal.expect("drill, as after a restart");

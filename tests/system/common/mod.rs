@@ -79,6 +79,12 @@ impl Dta {
         Self::from_template(name, &format!("{m}-of-{n}"), || {
             let dta = Self::before_the_ceremony(name, m, n);
             dta.run_ceremony().ok();
+            // Each test decides which copy of a share its holders have, so only the one in `out` stays.
+            for number in 1..=n {
+                let share = dta.share(number);
+                let own = dta.path("holders").join(share.file_name().unwrap());
+                std::fs::remove_file(own).expect("a copy beside the holder's key");
+            }
             dta
         })
     }

@@ -333,7 +333,9 @@ pub fn assert_plain(screen: &str) {
             .rsplit_once(": ")
             .filter(|_| line.starts_with("Share file"))
             .map_or(line, |(question, _)| question);
-        let alone = !line.trim().contains(' ');
+        let is_listed_file =
+            line.starts_with(' ') && [".share", ".holder"].iter().any(|end| line.ends_with(end));
+        let alone = is_listed_file || !line.trim().contains(' ');
         assert!(
             line.len() <= 80 || alone,
             "{} columns: {line}\nin\n{screen}",

@@ -219,9 +219,9 @@ fn the_seed_that_the_hardware_has_opened_is_gone_when_the_next_holder_is_called(
     let mut terminal = instance
         .0
         .on_terminal_with("vt100", arguments, &environment);
-    terminal.answer("Key file:", "gwen.holder");
+    terminal.answer("Key file (", "gwen.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("Share file, or paper:", "out/*-gwen-*.share");
+    terminal.expect("Share file: ");
 
     assert_no_trace_of(&gwen, &mut terminal, |terminal| {
         terminal.answer("PIN:", "");

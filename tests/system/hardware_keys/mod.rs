@@ -457,17 +457,20 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
     let mut terminal = instance
         .0
         .on_terminal_with("vt100", arguments, &environment);
-    terminal.answer("Key file (Enter: not here):", "erin.holder");
-    terminal
-        .answer("Passphrase for", PASSPHRASE)
-        .agree()
-        .answer("PIN:", "");
+    terminal.answer("Key file (", "erin.holder");
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.expect("You sign a one-time key").agree();
     terminal.expect("Plug in your hardware key.");
     terminal
         .answer("PIN of the stick:", "0000")
-        .answer("[Y/n]", "");
-    // For the one-time key when it is made and when it is used, and for the share file.
-    for _ in 0..3 {
+        .answer("[Y/n]", "")
+        .answer("PIN of the stick:", pin);
+
+    // She stays at the keyboard for the request that has her share.
+    terminal.expect("You receive new share").agree();
+    terminal.answer("PIN:", "");
+    // For the one-time key, and for the share file.
+    for _ in 0..2 {
         terminal.answer("PIN of the stick:", pin);
     }
     let screen = terminal.end().ok();

@@ -97,14 +97,14 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
     let one = dta.holder_key(1).display().to_string();
     let two = dta.holder_key(2).display().to_string();
     let answers = [
-        ("Key file: ", one.as_str()),
+        ("Key file (", one.as_str()),
         ("Passphrase for", PASSPHRASE),
         ("Continue? [y/N]", "y"),
         ("Press Enter", ""),
         // A holder who comes twice counts once.
-        ("Key file: ", one.as_str()),
+        ("Key file (", one.as_str()),
         ("Passphrase for", PASSPHRASE),
-        ("Key file: ", two.as_str()),
+        ("Key file (", two.as_str()),
         ("Passphrase for", PASSPHRASE),
         ("Continue? [y/N]", "y"),
     ];
@@ -114,9 +114,12 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
         &answers,
     );
     let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(printed.contains("Signature 2 of the 2 needed"), "{printed}");
     assert!(
-        printed.contains("that holder is not expected now"),
+        printed.contains("Not answered yet: called-holder-2, called-holder-3."),
+        "{printed}"
+    );
+    assert!(
+        printed.contains("that holder has answered already"),
         "{printed}"
     );
     assert_eq!(dta.hsms().len(), 2);

@@ -101,7 +101,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     );
     let printed = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     assert!(
-        printed.contains("second-holder-3 has signed the new manifest"),
+        printed.contains("second-holder-3 has answered"),
         "{printed}"
     );
     assert_eq!(
@@ -242,7 +242,10 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
         printed.contains("the key of unsigned-holder-1 is not in the list of holders"),
         "{printed}"
     );
-    assert!(printed.contains("The change was aborted"), "{printed}");
+    assert!(
+        printed.contains("The change of HSMs was aborted"),
+        "{printed}"
+    );
     let client = HsmClient::connect(&second.socket()).unwrap();
     let hsms = dta.hsms();
     assert_eq!(hsms.len(), 1);

@@ -23,14 +23,13 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
     );
     terminal
         .expect("The D-TA night is sealed")
-        .expect("night-holder-1 (done)");
+        .expect("Not answered yet: night-holder-2.");
     terminal
         .answer("[1]:", "2")
         .answer("Passphrase for", PASSPHRASE)
         // The message wraps near its end.
-        .expect("that holder's share was")
-        .expect("already")
-        .expect("accepted");
+        .expect("that holder has")
+        .expect("already");
     terminal
         .answer("[1]:", "")
         .answer("Passphrase for", "a slip")

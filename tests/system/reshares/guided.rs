@@ -176,16 +176,13 @@ fn one_run_calls_the_holders_to_the_keyboard_and_asks_before_the_commit() {
     terminal.answer("at this keyboard? [y/N]", "y");
 
     for number in [1, 3] {
-        terminal.answer("Key file (Enter: not here):", &dta.key_name(number));
+        terminal.answer("Key file (", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer(
-            "Share file, or paper:",
-            &dta.share(number).display().to_string(),
-        );
+        terminal.expect("Share file: ");
         terminal.confirm_fingerprints(&dta).agree();
         terminal.answer("PIN:", "").answer("Press Enter", "");
     }
-    terminal.answer("Key file (Enter: not here):", "dave.holder");
+    terminal.answer("Key file (", "dave.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal
         .agree()
@@ -300,11 +297,13 @@ fn damaged_repeated_and_foreign_files_do_not_count_and_hold_nothing_up() {
          mkfifo desk/pipe.txt; touch desk/-; reshare",
         WAITING,
     );
-    assert_contains(&waiting, "not counted: junk.approval: not an approval file");
+    assert_contains(&waiting, "not counted: junk.approval: the line");
     assert_contains(&waiting, "each approver counts only once");
     assert_contains(&waiting, "needs 1 approval, from yves");
 
-    said(&dta, "approve yves; reshare", WAITING);
+    // An email program has renamed the other approval.
+    let renamed = "approve yves; mv desk/*-yves.approval desk/attachment.txt; reshare";
+    assert_contains(said(&dta, renamed, WAITING), "must consent");
     let waiting = said(
         &dta,
         "all_answer; cp desk/one.txt desk/again.txt; mv desk/three.txt .; head -n 4 three.txt >desk/cut.txt; reshare --yes",
@@ -403,6 +402,10 @@ fn a_mistake_in_the_flags_is_named_and_leaves_no_file() {
             "--remove east-holder-1 --remove east-holder-2",
             "would have 1 holder, but need 2",
         ),
+        (
+            "--remove east-holder-1",
+            "would need 2 of 2 holders and has no recovery quorum",
+        ),
         ("--m 4", "would have 3 holders, but need 4"),
         (
             "--approver-pub ../xena.holder.pub",
@@ -432,6 +435,10 @@ fn a_mistake_in_the_flags_is_named_and_leaves_no_file() {
         "`dta unlock`",
     );
     assert_eq!(sh(&dta, "ls -A desk").ok(), "");
+
+    dta.unlock(&[1, 2]);
+    let on_purpose = "reshare --last-plan ../plan.toml --remove east-holder-1 --m 2";
+    assert_contains(said(&dta, on_purpose, WAITING), "2 of 2 instead of 2 of 3");
 }
 
 #[test]

@@ -65,6 +65,47 @@ fn a_hang_up_removes_its_shares_and_a_commit_puts_those_of_a_kill_aside() {
 }
 
 #[test]
+fn the_holders_media_have_every_new_share_before_it_counts() {
+    let mut dta = Dta::before_the_ceremony("media", 1, 1);
+    let piped = "--holder-key <(cat holders/*.holder) --passphrase-file passphrase";
+    let not_saved = "the new share of media-holder-1 is not saved yet";
+
+    let init = "dta ceremony run plan.toml --state-dir state --hsm-config $HSM --out out";
+    assert_contains(dta.sh(&format!("{init} {piped}")).failed(1), not_saved);
+    assert!(!dta.path("state/state.db").exists());
+    dta.run_ceremony().ok();
+    dta.start();
+    dta.sh("rm out/*.share; dta unlock --share holders/*.share $KEY1")
+        .ok();
+
+    let reshare = "ceremony reshare reshare.toml --out reshare";
+    let refused = dta.sh(&format!(
+        "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml >reshare.toml
+         dta {reshare} --share holders/*.share {piped}"
+    ));
+    assert_contains(&refused.stderr, "The reshare was aborted");
+    assert_contains(refused.failed(1), not_saved);
+
+    // The holder pulls her stick out too early, and plugs it in again elsewhere.
+    dta.sh("cp -r holders first-port").ok();
+    let mut terminal = dta.on_terminal("vt100", &format!("{reshare} --socket operator.sock"));
+    terminal
+        .answer("Key file (", "first-port/*.holder")
+        .answer("Passphrase for", PASSPHRASE);
+    terminal.agree().expect("PIN: ");
+    dta.sh("mv first-port stick").ok();
+    terminal.type_line("").expect("is not saved yet");
+    let progress = dta.sh("dta ceremony reshare --show --json").ok();
+    assert_contains(progress, r#""confirmed":[]"#);
+    terminal.answer("Folder on your own medium:", "stick");
+    terminal.end().ok();
+
+    let unlock = "rm -r reshare; dta lock
+        dta unlock --share stick/*-2-1-1.share --holder-key stick/*.holder --passphrase-file passphrase";
+    assert_contains(dta.sh(unlock).ok(), "\nunlocked");
+}
+
+#[test]
 fn a_drill_doubts_a_share_beside_its_transcript() {
     let dta = Dta::unlocked("solo");
     dta.sh(

@@ -36,11 +36,10 @@ mod smoke {
         let plan = ReshareDriver::new(&dta, 3, 4);
         let printed = plan.run().ok();
         for wanted in [
-            "[ 1/10]",
             "unlock set: 3 of 4 instead of 2 of 3",
             "joining: handover-new-2, handover-new-3, handover-new-4; leaving: handover-holder-2, handover-holder-3",
-            "handover-new-4 has saved new share 4 of 4, and confirmed",
-            "was destroyed on the HSM",
+            "handover-new-4 has answered.",
+            "destroyed seal key",
             "From now on 3 of 4 holders unlock it; the old shares no longer work.",
         ] {
             let flat = printed.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -118,7 +117,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     arguments.truncate(arguments.len() - 4);
     let printed = dta.dta(&arguments).failed(2);
     assert!(
-        printed.contains("you did not pass the key of new holder missing-new-3"),
+        printed.contains("you did not pass the key of new unlock holder missing-new-3"),
         "{printed}"
     );
     assert_eq!(count(&dta, "reshare-opened"), 0);

@@ -132,10 +132,9 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     pair.dta.unlock(&[1, 2]);
 
     let printed = ReshareDriver::new(&pair.dta, 2, 3).run().ok();
-    assert!(printed.contains("[10/10]"), "{printed}");
     for hsm in [&pair.dta.hsm, &pair.second] {
         let serial = hsm.client().token_info().unwrap().serial;
-        let wanted = format!("was destroyed on HSM {serial}");
+        let wanted = format!("on HSM {serial}; the key is gone");
         assert!(flat(&printed).contains(&wanted), "{printed}");
         let refused = try_to_open(&pair.dta, &backup, hsm).unwrap_err();
         assert!(refused.contains("seal key"), "{refused}");

@@ -70,11 +70,10 @@ impl RecoverableDta {
     }
 
     fn come_up_to_the_second(&self, terminal: &mut Pty) {
-        for (holder, index) in [("fred", 1), ("hans", 3)] {
-            let share = self.share("domain", index);
+        for holder in ["fred", "hans"] {
             terminal.answer("no more holders): ", &format!("{holder}.holder"));
             terminal.answer("Passphrase for", PASSPHRASE);
-            terminal.answer("Share file, or paper: ", &share).agree();
+            terminal.expect("Share file: ").agree();
             terminal.answer("Press Enter, then leave the keyboard.", "");
         }
         take_turn(terminal, &self.dta, 1);

@@ -8,12 +8,11 @@ use crate::storage::recover::RecoverableDta;
 
 const KEY_PROMPT: &str = "Key file (Enter: no more holders):";
 
-/// One holder's turn: key file, passphrase and share.
-fn come(terminal: &mut Pty, share: &str, key: &str) {
+/// One holder's turn: key file and passphrase.
+fn come<'t>(terminal: &'t mut Pty, key: &str) -> &'t mut Pty {
     terminal
         .answer(KEY_PROMPT, key)
         .answer("Passphrase for", PASSPHRASE)
-        .answer("Share file, or paper:", share);
 }
 
 /// The holder of `key` forgets the passphrase, types it at the wrong prompts, and finds no share.
@@ -28,8 +27,8 @@ fn fail(terminal: &mut Pty, key: &str) {
     terminal.answer(KEY_PROMPT, MISPLACED);
     assert_not_repeated(terminal, KEY_PROMPT).type_line(key);
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("Share file, or paper:", MISPLACED);
-    assert_not_repeated(terminal, "Share file, or paper:").type_line("");
+    terminal.answer("Share file, or paper (", MISPLACED);
+    assert_not_repeated(terminal, "Share file, or paper (").type_line("none");
 }
 
 /// A D-TA with a recovery quorum of fred, gina and hans, sealed, and a backup of it.
@@ -55,17 +54,18 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let share = |index| fixture.share("domain", index);
     let drill = "ceremony drill --domain --backup one.backup";
     let mut terminal = dta.on_terminal("vt100", drill);
-    come(&mut terminal, &share(1), "fred.holder");
+    // Fred has two copies, so he chooses.
+    come(&mut terminal, "fred.holder").answer("Share file, or paper (", &share(1));
     terminal.answer("own copy? [y/N]", "n");
     terminal.expect("try: copy the share").kill();
 
-    // Without the transcript, the shares pass for the holders' own copies.
-    dta.sh("mv out/transcript.json .").ok();
+    // The machine's copies are deleted, and Fred has lost his own.
+    dta.sh("rm out/*-domain-*.share *-fred-*.share").ok();
     let mut terminal = dta.on_terminal("vt100", drill);
     fail(&mut terminal, "fred.holder");
     // A holder of another set is refused by name, and nothing else is lost.
     let key = dta.key_name(1);
-    come(&mut terminal, &share(2), "gina.holder");
+    come(&mut terminal, "gina.holder").expect("Share file: ");
     terminal.agree();
     terminal.expect("share 2 of gina is accepted");
     terminal.answer("Press Enter, then leave the keyboard.", "");
@@ -77,7 +77,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
         .answer(KEY_PROMPT, &key)
         .answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: the key of passed-holder-1 does not belong to any holder of this");
-    come(&mut terminal, &share(3), "hans.holder");
+    come(&mut terminal, "hans.holder").expect("Share file: ");
     terminal.agree();
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
@@ -94,10 +94,10 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let spare = (name.to_str().unwrap(), value.to_str().unwrap());
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
     fail(&mut terminal, "fred.holder");
-    come(&mut terminal, &share(2), "gina.holder");
+    come(&mut terminal, "gina.holder").expect("Share file: ");
     terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    come(&mut terminal, &share(3), "hans.holder");
+    come(&mut terminal, "hans.holder").expect("Share file: ");
     terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
     take_turn(&mut terminal, dta, 1);
@@ -115,19 +115,15 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     let hsm = dta.hsm.config_path().display().to_string();
     let arguments =
         format!("ceremony admin renew --state-dir state --hsm-config {hsm:?} --out admin-2");
-    let share = |holder| {
-        admin::share_of(&dta, holder, "admin-1")
-            .display()
-            .to_string()
-    };
+    dta.sh("rm *-ann-*.share admin-1/*-ann-*.share").ok();
     let mut terminal = dta.on_terminal("vt100", &arguments);
     // Ann is not here for her new share; the others take theirs without a PIN.
     answer_attendance(&mut terminal, &["n", "y", "y"]);
     fail(&mut terminal, "ann.holder");
-    come(&mut terminal, &share("bea"), "bea.holder");
+    come(&mut terminal, "bea.holder");
     terminal.agree().answer("PIN:", "");
     terminal.answer("Press Enter, then leave the keyboard.", "");
-    // Cleo's share lies beside her key file, so she is not asked for it.
+    // The copy beside Cleo's key file comes first, and her new share joins it.
     dta.sh("mkdir stick; cp cleo.holder admin-1/*-cleo-*.share stick")
         .ok();
     terminal.answer(KEY_PROMPT, "stick/cleo.holder");
@@ -137,6 +133,7 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     terminal.agree().answer("PIN:", "");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
+    assert_eq!(dta.sh("ls stick/*.share").ok().lines().count(), 2);
     assert_no_secret(&stdout);
 }
 

@@ -43,10 +43,9 @@ fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() 
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
     admin_terminal::answer_attendance(&mut terminal, &["y", "y", "n"]);
     for holder in ["ann", "bea"] {
-        let share = admin::share_of(&dta, holder, "admin-1");
         terminal.answer("(Enter: no more holders):", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer("Share file, or paper:", &share.display().to_string());
+        terminal.expect("Share file: ");
         terminal.agree().answer("PIN:", "");
         if holder == "ann" {
             terminal.answer("Press Enter", "");
@@ -125,14 +124,14 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
     arguments.extend(["--out", "hsm2", "--socket", &socket, "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
     for number in [1, 2] {
-        terminal.answer("Key file:", &dta.key_name(number));
+        terminal.answer("Key file (", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.expect("add: HSM").answer("Continue? [y/N]", "y");
         if number == 1 {
             terminal.answer("Press Enter", "");
         }
     }
-    terminal.expect("enough holders have signed");
+    terminal.expect("solo-holder-2 has answered");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_eq!(the_object(&dta)["files"].as_array().unwrap().len(), 3);

@@ -280,11 +280,9 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let turn = |key| [("Key file", key), ("Passphrase for", PASSPHRASE)];
     let mut answers = Vec::new();
     answers.extend(turn(one.as_str()));
-    answers.push(("Share file", first.as_str()));
     answers.extend(heard);
     answers.extend([YES, ("PIN:", ""), ("Press Enter", "")]);
     answers.extend(turn(&two));
-    answers.push(("Share file", second.as_str()));
     answers.extend(heard);
     answers.extend([YES, ("Press Enter", "")]);
     answers.extend(turn(&new));
@@ -299,11 +297,9 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     long.dta.hsm.stop();
     let officer = ["ceremony", "admin"];
     long.shows(&[&officer[..], &["status"], &machine].concat(), &[]);
-    let blue = share(&long, "admin", 1);
     let renew = [&officer[..], &["renew", "--out", "admin-2"], &machine].concat();
     let mut answers = vec![YES];
     answers.extend(turn(&admin));
-    answers.push(("Share file", blue.as_str()));
     answers.extend([YES, ("PIN:", "")]);
     long.shows(&renew, &answers);
 }

@@ -52,15 +52,14 @@ fn in_a_reshare_a_holders_key_is_gone_when_the_next_is_called() {
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
 
     // One holder stays, one leaves, and one joins.
-    for (key_file, old_share, takes_one) in [
-        (dta.holder_key(1), Some(dta.share(1)), true),
-        (dta.holder_key(2), Some(dta.share(2)), false),
-        (reshare.key(2), None, true),
+    for (key_file, consents, takes_one) in [
+        (dta.holder_key(1), true, true),
+        (dta.holder_key(2), true, false),
+        (reshare.key(2), false, true),
     ] {
-        terminal.answer("Key file:", &relative_path(&dta, &key_file));
+        terminal.answer("Key file (", &relative_path(&dta, &key_file));
         terminal.answer("Passphrase for", PASSPHRASE);
-        if let Some(share) = old_share {
-            terminal.answer("Share file, or paper:", &relative_path(&dta, &share));
+        if consents {
             terminal.confirm_fingerprints(&dta);
         }
 

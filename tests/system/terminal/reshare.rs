@@ -24,14 +24,9 @@ pub(super) fn relative_path(dta: &Dta, path: &Path) -> String {
 
 /// An old holder's turn without mistakes.
 pub(super) fn take_old_holder_turn(terminal: &mut Pty, dta: &Dta, number: u8) {
-    terminal
-        .expect("Key file")
-        .answer(":", &dta.key_name(number));
+    terminal.answer("Key file (", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer(
-        "Share file, or paper:",
-        &relative_path(dta, &dta.share(number)),
-    );
+    terminal.expect("Share file: ");
     terminal.confirm_fingerprints(dta).agree();
 }
 
@@ -47,8 +42,8 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     let old = |terminal: &mut Pty, number: u8| take_old_holder_turn(terminal, &dta, number);
     // The interrupt key, before and after somebody has signed: the old set stays current.
     let mut terminal = dta.on_terminal("vt100", &arguments);
-    terminal.expect("Old share 1 of the 2 needed.");
-    terminal.expect("Key file:").press(CTRL_C);
+    terminal.expect("Not answered yet: golden-holder-1, ");
+    terminal.expect("Key file (").press(CTRL_C);
     assert_eq!(terminal.end().code, 1);
     let on_paper = ["--onto".to_owned(), "golden-new-2:1=paper".to_owned()];
     let mut terminal = dta.on_terminal("vt100", &[&arguments[..], &on_paper].concat());
@@ -56,7 +51,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("PIN:", "").answer("Press Enter", "");
     old(&mut terminal, 2);
     terminal.answer("Press Enter", "");
-    terminal.answer("Key file:", &name(reshare.key(2)));
+    terminal.answer("Key file (", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.agree().answer("PIN:", "");
     terminal.expect("Enter to type the words:").abort_ceremony();
@@ -75,31 +70,33 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
         given_up.stdout
     );
     assert!(!dta.path("reshare").exists(), "shares of no set are left");
+    assert_eq!(dta.sh("find holders -name '*.share'").ok(), "");
 
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
     old(&mut terminal, 1);
     terminal.expect("New unlock share 1 is for golden-holder-1.");
     terminal.answer("PIN:", "").answer("Press Enter", "");
-    terminal.expect("Old share 2 of the 2 needed.");
+    terminal.expect("Not answered yet: golden-holder-2, golden-holder-3, golden-new-2.");
     // A holder who has already had a turn, and a wrong share.
-    terminal.answer("Key file:", &dta.key_name(1));
+    terminal.answer("Key file (", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal
-        .expect("error: the key of golden-holder-1 was decrypted, but that holder is not")
-        .expect("expected now");
-    terminal.answer("Key file:", &dta.key_name(2));
+        .expect("error: the key of golden-holder-1 was decrypted, but that holder has")
+        .expect("already");
+    dta.sh("mv $SHARE2 renamed.share").ok();
+    terminal.answer("Key file (", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("Share file, or paper:", &name(dta.share(3)));
+    terminal.answer("Share file, or paper (", &name(dta.share(3)));
     terminal.expect("is not encrypted to the key of golden-holder-2");
-    terminal.answer("Share file, or paper:", &name(dta.share(2)));
+    terminal.answer("Share file, or paper (", "renamed.share");
     terminal.confirm_fingerprints(&dta);
     // Each holder sees the changes on a cleared screen.
     terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
     terminal.answer("Continue? [y/N]", "y");
     terminal.answer("Press Enter", "");
-    terminal.expect("It is golden-new-2's turn.");
-    terminal.answer("Key file:", &name(reshare.key(2)));
+    terminal.expect("Not answered yet: golden-new-2.");
+    terminal.answer("Key file (", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.agree().answer("PIN:", "");
     let CommandOutput { code, stdout, .. } = terminal.end();

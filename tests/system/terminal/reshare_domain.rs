@@ -1,6 +1,6 @@
 //! A reshare at a terminal whose plan has a new recovery quorum, too: its holders are called like the others.
 
-use super::reshare::{arguments, relative_path};
+use super::reshare::arguments;
 use super::*;
 use crate::reshares::reshare_driver::ReshareDriver;
 
@@ -12,12 +12,9 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     // Before consenting, each holder sees who joins and leaves each set.
     for number in [1, 2] {
-        terminal.answer("Key file:", &dta.key_name(number));
+        terminal.answer("Key file (", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer(
-            "Share file, or paper:",
-            &relative_path(&dta, &dta.share(number)),
-        );
+        terminal.expect("Share file: ");
         terminal.confirm_fingerprints(&dta);
         terminal.expect("unlock set: 1 of 1 instead of 2 of 3; joining: nobody; leaving:");
         terminal.expect("recovery quorum: 2 of 2, newly created; joining: dave, gina;");
@@ -28,8 +25,8 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
         terminal.answer("Press Enter", "");
     }
     for name in ["dave", "gina"] {
-        terminal.expect(&format!("The next new recovery share is for {name}."));
-        terminal.answer("Key file:", &format!("domain/{name}.holder"));
+        terminal.expect(&format!("Not answered yet: {name}"));
+        terminal.answer("Key file (", &format!("domain/{name}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.agree().answer("PIN:", "");
         if name == "dave" {
@@ -43,7 +40,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_recovery_quorum_too() {
     assert!(
         Vec::from_iter(stdout.split_whitespace())
             .join(" ")
-            .contains("gina has saved new recovery share 2 of 2"),
+            .contains("recovery share 2 of gina"),
         "{stdout}"
     );
     assert!(

@@ -54,7 +54,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     take_old_holder_turn(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
     take_old_holder_turn(&mut terminal, &dta, 1);
-    type_ahead(&mut terminal, "has saved new share 1 of 1");
+    type_ahead(&mut terminal, "solo-holder-1 has answered");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -110,45 +110,32 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     let mut terminal = dta.on_terminal("vt100", &arguments);
     let key = |number| relative_path(&dta, &plan.key(number));
     let sits_down = |terminal: &mut Pty, number: u8| {
-        terminal.answer("Key file:", &key(number));
+        terminal.answer("Key file (", &key(number));
         terminal.answer("Passphrase for", PASSPHRASE);
     };
     sits_down(&mut terminal, 2);
-    terminal.answer(
-        "Share file, or paper:",
-        &relative_path(&dta, &plan.share(2)),
-    );
+    terminal.expect("Share file: new-holders/");
     terminal
         .agree()
         .answer("PIN:", "")
         .answer("Press Enter", "");
     let earlier = relative_path(&dta, &dta.share(1));
+    std::fs::rename(plan.share(1), dta.path("renamed.share")).unwrap();
+    dta.sh("rm holders/*.share").ok();
     sits_down(&mut terminal, 1);
-    terminal.answer("Share file, or paper:", &earlier);
-    terminal.expect("stale-holder-1: this");
+    terminal.answer("Share file, or paper (", &earlier);
     terminal
         .expect("is from epoch 1, which epoch 2")
         .expect("has replaced");
     terminal.expect("try: use the share from the latest ceremony");
-    // That was the only share available. Someone else may step in: here, the same holder with another share.
-    terminal.answer("Share file, or paper:", "");
-    terminal.answer("Press Enter", "");
-    terminal.expect("Old share 2 of the 2 needed.");
+    // Without it she can only take her new share. She comes again when she has found the right one.
+    terminal.answer("Share file, or paper (", "none");
+    terminal.expect("does not give your").agree();
+    terminal.answer("PIN:", "").answer("Press Enter", "");
+    terminal.expect("Not answered yet: stale-holder-1.");
     sits_down(&mut terminal, 1);
-    for _ in 0..3 {
-        terminal.answer("Share file, or paper:", &earlier);
-        terminal
-            .expect("is from epoch 1, which epoch 2")
-            .expect("has replaced");
-    }
-    terminal.answer("Share file, or paper:", "");
-    terminal.answer("Press Enter", "");
-    sits_down(&mut terminal, 1);
-    terminal.answer(
-        "Share file, or paper:",
-        &relative_path(&dta, &plan.share(1)),
-    );
-    terminal.agree().answer("PIN:", "");
+    terminal.answer("Share file, or paper (", "renamed.share");
+    terminal.agree();
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -179,7 +166,7 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         terminal.answer("PIN:", "").answer("Press Enter", "");
         take_old_holder_turn(&mut terminal, &dta, 2);
         terminal.answer("Press Enter", "");
-        terminal.answer("Key file:", &relative_path(&dta, &plan.key(2)));
+        terminal.answer("Key file (", &relative_path(&dta, &plan.key(2)));
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.agree().answer("PIN:", "");
         // The page is written after the last question, and its HTML file last.
@@ -208,6 +195,7 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         assert!(!printed.contains("docs/specification/api.md"), "{stdout}");
         // A share file and a page (text and printable), for a set that never took effect.
         assert_eq!(printed.matches("removed: reshare/").count(), 3, "{stdout}");
+        assert_eq!(printed.matches("removed: holders/").count(), 1, "{stdout}");
         assert!(!dta.path("reshare").exists());
         assert_plain(&stdout);
     };
@@ -247,22 +235,21 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
 
     // The others are at the terminal, though one has not arrived yet.
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
-    terminal.expect("This reshare is already open");
-    terminal.expect("Old share 2 of the 2 needed.");
-    terminal.answer("Key file (Enter: not here):", &dta.key_name(1));
+    terminal.expect("Not answered yet: joined-holder-2, ");
+    terminal.answer("Key file (", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("that holder is not").expect("expected now");
+    terminal.expect("that holder has").expect("already");
     take_old_holder_turn(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
-    terminal.expect("It is joined-new-2's turn.");
+    terminal.expect("Not answered yet: joined-new-2, joined-new-3.");
     terminal.answer("Key file (", &relative_path(&dta, &plan.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal
         .agree()
         .answer("PIN:", "")
         .answer("Press Enter", "");
-    terminal.expect("It is joined-new-3's turn.");
-    terminal.answer("Key file (", "");
+    terminal.expect("Not answered yet: joined-new-3.");
+    terminal.answer("Key file (", "none");
     let CommandOutput { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("not confirmed by joined-new-3"), "{stdout}");
@@ -274,7 +261,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
                 `dta ceremony reshare --abort`.";
     assert!(printed.contains(note), "{printed}");
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
-    terminal.expect("It is joined-new-3's turn.");
+    terminal.expect("Not answered yet: joined-new-3.");
     terminal.answer("Key file (", &relative_path(&dta, &plan.key(3)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.agree().answer("PIN:", "");

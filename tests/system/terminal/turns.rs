@@ -46,7 +46,8 @@ const PROMPTS: [&str; 8] = [
     PASSPHRASE_FOR,
     QUESTION,
     "Key file",
-    "Share file, or paper:",
+    // A drill offers every copy of the share.
+    "Share file, or paper (",
     "[file]: ",
     "\nPIN: ",
 ];
@@ -338,7 +339,7 @@ impl TurnsFixture {
             ))
             .ok();
         let mut nobody = self.start("hsm remove remove.toml --out removed");
-        nobody.answer("Key file (", "");
+        nobody.answer("Key file (", "none");
         let note = [
             "note: The change of HSMs stays open until 2",
             "Nobody has signed yet. To withdraw the change of HSMs, run `dta hsm remove --abort`.",
@@ -488,8 +489,6 @@ impl TurnsFixture {
         let mut declined: Option<(&str, SignatureTraces)> = None;
         // Whether somebody has answered the question, and has not left yet.
         let mut is_taken = false;
-        // The set whose shares the ceremony collects.
-        let mut called_set = "unlock";
         loop {
             let prompt = terminal.expect_any(&PROMPTS);
             let context = format!("{}:\n{}", case.line, terminal.screen());
@@ -516,20 +515,11 @@ impl TurnsFixture {
                     .or(waiting.clone().next())
                     .unwrap_or_else(|| panic!("a second turn; {context}"))
             };
-            if shown.contains("shares accepted") {
-                let is_admin = shown.to_lowercase().contains("admin set");
-                called_set = if is_admin { "admin" } else { "domain" };
-            }
             let answer = match prompt {
                 "Key file" => match terminal.expect_any(&[": "]) {
-                    Some((_, offered)) if offered.contains('[') => String::new(),
+                    Some((_, offered)) if offered.contains(".holder]") => String::new(),
                     _ => format!("{}.holder", next()),
                 },
-                "Share file, or paper:" => {
-                    let label = format!("{called_set}-{}", unasked.as_ref().unwrap().0);
-                    let named = case.line.split(' ').find(|word| word.contains(&label));
-                    named.map_or_else(|| self.share("out", &label), str::to_owned)
-                }
                 // The drill of a rehearsal opens throw-away shares, and signs nothing.
                 PASSPHRASE_FOR if shown.contains("Drill, as after a restart") => {
                     terminal.type_line("rehearsal").expect(PRACTISED_SHARE);

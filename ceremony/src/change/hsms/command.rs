@@ -3,24 +3,28 @@
 
 use std::path::{Path, PathBuf};
 
+use base::plural::pluralise_with;
 use base::{Error, ExitKind, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
+use holder::RequestToHolder;
 use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::hsms::{HsmChangeAnswer, HsmTranscript, SignedHsmTranscript};
-use operator_protocol::operator::{HsmChangeProgress, HsmListReply, OperatorOp};
+use operator_protocol::operator::{AcceptedShare, HsmChangeProgress, HsmListReply, OperatorOp};
 use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use quorum::{Holder, ManifestChain};
 
 use super::outputs::{commit, finish};
 use super::{HsmChangeDocuments, verify_hsm_change};
+use crate::answers::keyboard::HoldersAtKeyboard;
+use crate::answers::{AwaitedHolder, has_answered};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
 use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
 use crate::change::outputs::ChangeDocumentSet;
-use crate::change::progress_display::{has_answered, header, roster};
+use crate::change::progress_display::{header, roster};
 use crate::cli::hsm_check;
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_args::HolderFiles;
@@ -173,47 +177,6 @@ pub(crate) fn read_hsm_plan(
     Ok((plan, file.text))
 }
 
-impl HsmChangeArgs {
-    pub(crate) fn plan_file(&self) -> Result<&Path> {
-        self.plan.as_deref().ok_or_else(|| {
-            Error::new(ExitKind::Usage, "a plan is needed").remedy_is(
-                "write one with `dta hsm plan`, have it reviewed, and pass it to this command",
-            )
-        })
-    }
-
-    /// The key files of the holders who are present.
-    pub(super) fn holder_files(&self) -> HolderFiles<'_> {
-        HolderFiles {
-            holder_keys: &self.holder_keys,
-            passphrase_files: &self.passphrase_files,
-            ..HolderFiles::default()
-        }
-    }
-
-    /// The operation that opens the change for this plan, with its valid approvals.
-    pub(crate) fn build_open_op(
-        &self,
-        plan: &HsmChangePlan,
-        text: &str,
-        minutes: Option<u16>,
-    ) -> Result<OperatorOp> {
-        let approved = read_approvals(&self.approvals, plan).map_err(with_way_out)?;
-        if plan.change == HsmChangeKind::Add && self.hsm_socket.is_none() {
-            return Err(Error::new(ExitKind::Usage, "--hsm-socket is needed")
-                .remedy_is("name the socket of the `dta hsm` that serves the new token"));
-        }
-
-        let approvals = approved.all_signatures();
-        Ok(OperatorOp::HsmOpen {
-            plan: text.to_owned(),
-            approvals,
-            socket: self.hsm_socket.as_ref().map(|s| s.display().to_string()),
-            minutes,
-        })
-    }
-}
-
 /// Adds to a lack of approvals what to do if the approvers cannot sign.
 fn with_way_out(error: Error) -> Error {
     let too_few = error.downcast_ref::<TooFewApprovals>();
@@ -249,29 +212,13 @@ pub(super) struct HsmChangeCeremony<'a> {
     pub(super) off_site: OffSiteArgs,
 }
 
-impl HsmChangeCeremony<'_> {
-    /// Proves the off-site backup, if this change retires a seal key.
-    pub(super) fn clear_commit(&self) -> Result<CommitClearance> {
-        match self.change {
-            HsmChangeKind::Add => Ok(CommitClearance::NO_KEY_RETIRED),
-            HsmChangeKind::Remove => self.off_site.clear_commit(self.socket()),
-        }
-    }
-
-    /// The approved plan, and its text.
-    pub(super) fn plan(&self) -> Result<(HsmChangePlan, String)> {
-        let file = PlanFile::read_approved(self.args.plan_file()?, &self.args.approvals)?;
-        read_hsm_plan(self.change, file, is_json())
-    }
-}
-
 impl ChangeCeremony for HsmChangeCeremony<'_> {
     type Plan = HsmChangePlan;
     type Progress = HsmChangeProgress;
     type Transcript = HsmTranscript;
 
     const NAME: &'static str = "change of HSMs";
-    const ABORTED: &'static str = "The change was aborted; the HSMs are unchanged.";
+    const UNCHANGED: &'static str = "the HSMs are unchanged";
     const DONE: &'static str = "The change is done";
     const REQUEST: ArmourKind = ArmourKind::HsmRequest;
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Hsms;
@@ -299,28 +246,115 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
         })
     }
 
-    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)> {
-        let (plan, text) = self.plan()?;
-        Ok((
-            self.args.build_open_op(&plan, &text, self.args.minutes)?,
-            plan.notices(),
-        ))
+    fn minutes(&self) -> Option<u16> {
+        self.args.minutes
     }
 
-    fn run_in_person(&self) -> Result {
-        super::in_person::run(self)
+    fn read_plan(&self) -> Result<(HsmChangePlan, String)> {
+        let path = self.args.plan.as_deref().ok_or_else(|| {
+            Error::new(ExitKind::Usage, "a plan is needed").remedy_is(
+                "write one with `dta hsm plan`, have it reviewed, and pass it to this command",
+            )
+        })?;
+        let file = PlanFile::read_approved(path, &self.args.approvals)?;
+        read_hsm_plan(self.change, file, is_json())
+    }
+
+    fn notices(plan: &HsmChangePlan) -> Vec<String> {
+        plan.notices()
+    }
+
+    fn open_op(
+        &self,
+        plan: &HsmChangePlan,
+        text: &str,
+        minutes: Option<u16>,
+    ) -> Result<OperatorOp> {
+        let approved = read_approvals(&self.args.approvals, plan).map_err(with_way_out)?;
+        let hsm_socket = self.args.hsm_socket.as_ref();
+        if plan.change == HsmChangeKind::Add && hsm_socket.is_none() {
+            return Err(Error::new(ExitKind::Usage, "--hsm-socket is needed")
+                .remedy_is("name the socket of the `dta hsm` that serves the new token"));
+        }
+
+        Ok(OperatorOp::HsmOpen {
+            plan: text.to_owned(),
+            approvals: approved.all_signatures(),
+            socket: hsm_socket.map(|socket| socket.display().to_string()),
+            minutes,
+        })
+    }
+
+    fn holders_at_keyboard(
+        &self,
+        _: &HsmChangePlan,
+        chain: &ManifestChain,
+        is_new: bool,
+    ) -> Result<HoldersAtKeyboard<'_>> {
+        let given = HolderFiles {
+            holder_keys: &self.args.holder_keys,
+            passphrase_files: &self.args.passphrase_files,
+            ..HolderFiles::default()
+        };
+        let holders = HoldersAtKeyboard::new(&given)?;
+
+        let named = given.holder_keys.len();
+        let need = chain.current().unlock.threshold().m();
+        if is_new && !given.is_interactive() && named < need.into() {
+            let message = format!(
+                "{} present, but {need} are needed",
+                pluralise_with(named, "holder is", "holders are")
+            );
+            return Err(Error::new(ExitKind::Usage, message).remedy_is(
+                "pass --holder-key for each of M current holders; for remote holders, use --open first",
+            ));
+        }
+        Ok(holders)
+    }
+
+    fn to_holders(&self, request: ManifestChangeRequest) -> RequestToHolder {
+        RequestToHolder::Hsms(self.change, request)
+    }
+
+    fn awaited(&self, open: &ChangeInProgress<HsmChangeProgress>) -> Vec<AwaitedHolder> {
+        AwaitedHolder::signers(&open.request.chain.current().unlock, &open.progress.signed)
     }
 
     fn submit(&self, answer: &[u8]) -> Result<HsmChangeProgress> {
-        submit_signature(self.socket(), &HsmChangeAnswer::from_armour(answer)?)
+        let answer = HsmChangeAnswer::from_armour(answer)?;
+        self.socket().call(OperatorOp::HsmSign {
+            session: answer.session.to_string(),
+            signature: answer.signature,
+        })
+    }
+
+    fn missing(progress: &HsmChangeProgress) -> Option<String> {
+        progress.describe_missing()
+    }
+
+    fn signed(progress: HsmChangeProgress) -> Vec<AcceptedShare> {
+        progress.signed
     }
 
     fn show(request: &ManifestChangeRequest, progress: &HsmChangeProgress) {
         print_progress(request, progress);
     }
 
-    fn commit(&self, open: &ChangeInProgress<HsmChangeProgress>) -> Result {
-        commit(self, &open.request, &[])
+    fn clear_commit(&self) -> Result<CommitClearance> {
+        match self.change {
+            HsmChangeKind::Add => Ok(CommitClearance::NO_KEY_RETIRED),
+            HsmChangeKind::Remove => self.off_site.clear_commit(self.socket()),
+        }
+    }
+
+    fn commit(
+        &self,
+        open: &ChangeInProgress<HsmChangeProgress>,
+        clearance: CommitClearance,
+        _: &[PathBuf],
+        key_files: &[PathBuf],
+    ) -> Result {
+        commit(self, &open.request, clearance, key_files)
     }
 
     fn lost_reply_remedy(&self, _: &ManifestChangeRequest, plan: &HsmChangePlan) -> String {
@@ -346,19 +380,8 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
     }
 }
 
-/// Hands a holder's signature to the authority.
-pub(crate) fn submit_signature(
-    socket: &OperatorSocketArgs,
-    answer: &HsmChangeAnswer,
-) -> Result<HsmChangeProgress> {
-    socket.call(OperatorOp::HsmSign {
-        session: answer.session.to_string(),
-        signature: answer.signature.clone(),
-    })
-}
-
 /// Shows the open change, who has signed, and how many signatures are missing.
-pub(crate) fn print_progress(request: &ManifestChangeRequest, progress: &HsmChangeProgress) {
+fn print_progress(request: &ManifestChangeRequest, progress: &HsmChangeProgress) {
     for line in header(request, progress.session.left) {
         println!("{line}");
     }

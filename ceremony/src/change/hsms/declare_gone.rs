@@ -9,7 +9,8 @@ use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use operator_protocol::operator::{HsmGoneReply, OperatorOp};
 
-use super::outputs::{print_destroyed, warn_reshare_needed};
+use super::outputs::warn_reshare_needed;
+use crate::change::outputs::print_destroyed;
 
 /// Declare that a removed HSM is permanently lost.
 ///

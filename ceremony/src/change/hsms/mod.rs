@@ -3,10 +3,8 @@
 pub(crate) mod answer;
 pub(crate) mod command;
 mod declare_gone;
-mod in_person;
 mod outputs;
 mod plan;
-mod steps;
 #[cfg(test)]
 mod tests;
 mod verify;

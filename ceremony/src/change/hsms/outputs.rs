@@ -1,19 +1,19 @@
 //! The documents of a finished change of HSMs: the manifest, `authority.vkey` and the transcript.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{print_diagnostic, print_wrapped};
 use operator_protocol::change::ManifestChangeRequest;
-use operator_protocol::operator::{DestroyedKey, HsmFinishReply, OperatorOp};
+use operator_protocol::operator::{HsmFinishReply, OperatorOp};
 use operator_protocol::plan::HsmChangeKind;
 use serde_json::json;
 
 use super::command::{HsmChangeArgs, HsmChangeCeremony};
 use crate::change::completion::ChangeCommitter;
-use crate::change::off_site_backup::{OffSiteArgs, copy_record_of_destruction};
-use crate::change::outputs::update_holder_checkpoints;
+use crate::change::off_site_backup::{CommitClearance, OffSiteArgs, copy_record_of_destruction};
+use crate::change::outputs::{print_destroyed, update_holder_checkpoints};
 use crate::cli::backup::print_backup_reminder;
 use crate::terminal::screens;
 
@@ -24,11 +24,12 @@ const UNDONE_BY_RESTORE: &str = "restoring an earlier backup would undo this cha
 pub(super) fn commit(
     change: &HsmChangeCeremony<'_>,
     request: &ManifestChangeRequest,
-    keys: &[&Path],
+    clearance: CommitClearance,
+    keys: &[PathBuf],
 ) -> Result {
     let committer = ChangeCommitter::prepare(change, request)?;
-    let done = committer.commit(change.clear_commit()?)?;
-    update_holder_checkpoints(keys.iter().copied(), &done.chain)?;
+    let done = committer.commit(clearance)?;
+    update_holder_checkpoints(keys, &done.chain)?;
     let files = committer.write(&done)?;
 
     let retirement = done.retire_keys(
@@ -86,15 +87,6 @@ pub(super) fn warn_reshare_needed() {
          earlier backup with them. Reshare now with `dta reshare`, unless you have done so since the \
          removal. Then destroy the old shares.",
     );
-}
-
-pub(super) fn print_destroyed(keys: &[DestroyedKey]) {
-    for DestroyedKey { hsm, key } in keys {
-        print_wrapped(
-            "",
-            &format!("destroyed seal key {key} on HSM {hsm}; the key is gone"),
-        );
-    }
 }
 
 /// `--finish`: destroys the keys left on removed HSMs.

@@ -1,180 +1,121 @@
-//! A holder answers a reshare remotely. An old holder consents, a new holder takes and confirms their share, and a
-//! continuing holder does both. This needs only the request, the reviewed plan and the holder's files: no socket and no
-//! network.
+//! A holder answers a reshare. An old holder consents, a new holder takes and confirms their share, and a continuing
+//! holder does both.
 //!
 //! A new holder whose key needs an age plugin answers twice: first with a one-time key, then like everybody else.
 
 use std::path::PathBuf;
 
-use base::{Error, ExitKind, Result, files};
-use cli_support::terminal_io::{self, EchoOffGuard};
+use base::Result;
+use cli_support::terminal_io::print_wrapped;
+use holder::key_fingerprint::ClaimedKeyOwner;
 use holder::reshare::{ProposedReshare, verify_reshare_session};
 use operator_protocol::change::ManifestChangeRequest;
-use operator_protocol::change::reshare::ReshareAnswer;
-use operator_protocol::plan::CeremonyPlan;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fingerprint_check::confirm_fingerprints;
-use super::new_share::{choose_pins, keep_share_message, take_shares};
-use super::{ReviewedReshare, review_proposal};
-use crate::cli::plan_file::PlanFile;
-use crate::cli::share_args::HolderCredentials;
+use super::new_share::{choose_pins, take_shares};
+use super::review_proposal;
+use crate::answers::turn::{Answer, Respondent, plan_of};
 use crate::cli::share_copy_args::ShareCopySettings;
-use crate::keys::HolderSecrets;
-use crate::keys::sharefile::DecryptedShare;
-use crate::terminal::screens;
-use crate::unlock::HolderCheckpointStore;
-use crate::unlock::holder_answer::{self, AnswerOutput, HolderAnswerOptions};
+use crate::terminal::{HolderTurn, screens};
+use crate::unlock::holder_answer;
 
-pub(crate) fn run(args: &HolderAnswerOptions<'_>, request: &ManifestChangeRequest) -> Result {
-    let _quiet = args.is_interactive().then(EchoOffGuard::begin);
-    let responder = ReshareResponder::new(args, request)?;
-    args.key_file()?;
+/// How the holders of one command take their new shares, and which files they have got so far.
+#[derive(Default)]
+pub(crate) struct NewShareOptions<'a> {
+    pub(crate) copies: ShareCopySettings,
+    /// The names and fingerprints that a script passes with `--fingerprint`.
+    pub(crate) fingerprints: &'a [(String, String)],
+    /// The holders whose own key files the script has passed.
+    pub(crate) key_owners: Vec<ClaimedKeyOwner>,
+    pub(crate) directory: PathBuf,
+    /// Whether the holder has chosen `directory`. Otherwise the share is also saved beside the key file.
+    pub(crate) is_holders_choice: bool,
+    /// The files in `directory`.
+    pub(crate) files: Vec<PathBuf>,
+    /// The files on the holders' own media.
+    pub(crate) own_copies: Vec<PathBuf>,
+}
 
-    let present = HolderCredentials::gather(&args.files)?;
-    let share = match &present.shares[..] {
-        [] => None,
-        [(_, share)] => Some(share),
-        _ => {
-            let message =
-                "a holder can present only one share, so pass at most one --share or --paper";
-            return Err(Error::new(ExitKind::Usage, message));
-        }
+/// `None` if the holder has nothing to sign.
+pub(crate) fn answer(
+    holder: &Respondent<'_>,
+    request: &ManifestChangeRequest,
+    options: &mut NewShareOptions<'_>,
+) -> Result<Option<Answer>> {
+    let key = holder.key;
+    let seen = holder.checkpoint_file.load()?;
+    let vetted = verify_reshare_session(request, key, holder.share, &seen, screens::wall_clock())?;
+
+    let plan = plan_of(request)?;
+    let proposed = ProposedReshare {
+        request,
+        plan: &plan,
+        reviewed: &review_proposal(request.unverified_proposal(&plan))?,
     };
+    let unconfirmed = proposed.role_of(vetted, holder.waived)?;
 
-    responder
-        .answer(args, request, &present.keys[0].1, share)
-        .map(drop)
-}
+    // The operator wrote the plan, and could have put another key under a new holder's name.
+    let mut part = confirm_fingerprints(
+        unconfirmed,
+        holder.turn,
+        options.fingerprints,
+        &options.key_owners,
+    )?;
 
-/// Answers a reshare request. It holds the plan that the request and the holder agree on, and the options for the new
-/// copies.
-pub(crate) struct ReshareResponder {
-    plan: CeremonyPlan,
-    copies: ShareCopySettings,
-}
-
-impl ReshareResponder {
-    /// Compares the plans, so that a mismatch shows before the passphrase prompt.
-    pub(crate) fn new(
-        args: &HolderAnswerOptions<'_>,
-        request: &ManifestChangeRequest,
-    ) -> Result<Self> {
-        let file = PlanFile::read(args.plan)?.matching_request(&request.plan);
-        let plan = file.plan(args.output.json)?;
-        request.compare_plan(&file.text)?;
-        args.output.file.map(files::ensure_absent).transpose()?;
-
-        // If the answer goes to standard output, nothing else may.
-        if args.output.file.is_none() {
-            terminal_io::redirect_to_stderr();
-        }
-        let copies = ShareCopySettings::read(args.copies, &plan, args.is_interactive())?;
-        Ok(Self { plan, copies })
+    // The authority can encrypt the new share only after this answer has brought the one-time key.
+    if part.supplies_one_time_key || !holder.takes_share {
+        part.new_slots.clear();
+    }
+    if part.is_empty() {
+        return Ok(None);
     }
 
-    /// Checks the approvals, and that the proposal matches the plan.
-    pub(crate) fn review<'a>(
-        &'a self,
-        request: &'a ManifestChangeRequest,
-    ) -> Result<ReviewedReshare<'a>> {
-        Ok(review_proposal(request.unverified_proposal(&self.plan))?)
+    let agreed = holder.turn.take(key, &part)?;
+    if holder.turn == HolderTurn::AtTerminal {
+        choose_pins(&agreed, &mut options.copies)?;
+        let needs_hardware = part.supplies_one_time_key || !part.new_slots.is_empty();
+        if needs_hardware && key.public().recipient.is_hardware() {
+            print_wrapped("", "Plug in your hardware key.");
+        }
     }
+    let one_time_key = part
+        .supplies_one_time_key
+        .then(|| agreed.one_time_key())
+        .transpose()?;
 
-    /// `share` is the holder's old share, with which they consent.
-    pub(crate) fn answer(
-        self,
-        args: &HolderAnswerOptions<'_>,
-        request: &ManifestChangeRequest,
-        holder: &HolderSecrets,
-        share: Option<&DecryptedShare>,
-    ) -> Result<Value> {
-        let Self { plan, mut copies } = self;
-        let checkpoint_file =
-            HolderCheckpointStore::for_key(args.key_file()?, args.checkpoint_file);
-        let seen = checkpoint_file.load()?;
-        let vetted = verify_reshare_session(request, holder, share, &seen, screens::wall_clock())?;
+    let earlier_files = options.files.len();
+    let earlier_copies = options.own_copies.len();
+    // The holder confirms the copies as they were read back, so a bad medium shows before the commit.
+    let mut answer = agreed.answer(&take_shares(holder, &agreed, options)?)?;
+    answer.one_time_key = one_time_key;
+    let files = &options.files[earlier_files..];
 
-        let proposed = ProposedReshare {
-            request,
-            plan: &plan,
-            reviewed: &review_proposal(request.unverified_proposal(&plan))?,
-        };
-
-        let unconfirmed = proposed.role_of(vetted, args.waived)?;
-
-        // The operator wrote the plan, and could have put another key under a new holder's name.
-        let mut part = confirm_fingerprints(unconfirmed, args.turn(), args.fingerprints, &[])?;
-
-        // The authority can encrypt the new share only after this answer has brought the one-time key.
-        if part.supplies_one_time_key {
-            part.new_slots.clear();
-        }
-        if part.is_empty() {
-            return Err(no_role_error(holder));
-        }
-
-        let agreed = args.turn().take(holder, &part)?;
-        if args.is_interactive() {
-            choose_pins(&agreed, &mut copies)?;
-        }
-        let one_time_key = part
-            .supplies_one_time_key
-            .then(|| agreed.one_time_key())
-            .transpose()?;
-
-        let mut files = Vec::new();
-        let read_back = take_shares(
-            &agreed,
-            request,
-            &checkpoint_file,
-            args.directory,
-            &copies,
-            &mut files,
-        )?;
-
-        let mut answer = agreed.answer(&read_back)?;
-        answer.one_time_key = one_time_key;
-
-        let in_force = &request.chain.current().unlock;
-        let holds_current_share = in_force.holder_by_key(&holder.public().sign_key).is_some();
-        let asked = holder_answer::request_report(&part.verified);
-        deliver(args.output, (&answer, &files), &asked, holds_current_share)
-    }
-}
-
-fn no_role_error(holder: &HolderSecrets) -> Error {
-    let message = format!(
-        "{} is not a new holder, and cannot consent without the old share",
-        holder.name()
-    );
-    Error::new(ExitKind::Refused, message).remedy_is(
-        "pass --share with your current share, or use the key that is listed in the plan",
-    )
-}
-
-/// Delivers the answer of a holder who has taken these files, and who may hold a share of the current set.
-fn deliver(
-    output: AnswerOutput<'_>,
-    (answer, files): (&ReshareAnswer, &[PathBuf]),
-    asked: &Value,
-    holds_current_share: bool,
-) -> Result<Value> {
-    let mut report = json!({ "files": files, "asked": asked });
-    let again = answer.one_time_key.is_some();
-    if again {
+    let mut report =
+        json!({ "files": files, "asked": holder_answer::request_report(&part.verified) });
+    if part.supplies_one_time_key {
         report["answer_again"] = json!(true);
     }
 
-    output.deliver(&answer.to_armour(), report, |answer| {
-        let mut lines: Vec<_> = files.iter().map(|file| keep_share_message(file)).collect();
-        lines.push(format!("Wrote {answer}; send it to the operator over any channel."));
-        if again {
-            lines.push("You have no new share yet. The operator will send you the request again; answer that too.".to_owned());
-        }
-        if holds_current_share {
-            lines.push("Keep your old share until a drill of the new shares has passed.".to_owned());
-        }
-        lines
-    })
+    let kept = files.iter().chain(&options.own_copies[earlier_copies..]);
+    let mut advice = Vec::from_iter(kept.map(|file| {
+        format!(
+            "{} is your new share. It was read back and decrypted; keep it",
+            file.display()
+        )
+    }));
+    // The holder leaves before the commit, so an old share may remain the valid one.
+    let in_force = request.chain.current();
+    let dealt = proposed.reviewed.newly_dealt_sets();
+    let mut replaced = dealt.iter().filter_map(|(kind, _)| in_force.set(*kind));
+    if replaced.any(|set| set.holder_by_key(&key.public().sign_key).is_some()) {
+        advice.push("Keep your old share until a drill of the new shares has passed.".to_owned());
+    }
+
+    Ok(Some(Answer {
+        text: answer.to_armour(),
+        report,
+        advice,
+        needs_another: part.supplies_one_time_key,
+    }))
 }

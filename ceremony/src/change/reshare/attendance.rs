@@ -1,50 +1,69 @@
-//! The holders at the terminal for a reshare, and whether they are enough.
+//! Whom a reshare needs: the holders who have yet to answer, and whether a script has passed the files of enough.
 
-use std::fmt::Display;
-
+use base::Result;
+use base::error::{refused, usage};
 use base::plural::pluralise;
-use base::{Error, ExitKind, Result};
 use cli_support::operator_client::share_refused;
 use operator_protocol::operator::ReshareProgress;
-use operator_protocol::plan::{CeremonyPlan, PlannedHolder};
-use quorum::{HolderKey, ManifestChain, SetKind, ShareCollector};
+use operator_protocol::plan::CeremonyPlan;
+use quorum::{Holder, ManifestChain, SetKind, ShareCollector};
 
 use super::command::ReshareHolderArgs;
+use crate::answers::{AwaitedHolder, has_answered};
+use crate::change::driver::ChangeInProgress;
 use crate::cli::share_args::{HolderCredentials, HolderFiles};
-use crate::cli::share_copy_args::ShareCopyFlags;
-use crate::keys::HolderSecrets;
 use crate::terminal::ShareCheckOutcome;
 
-impl ReshareHolderArgs {
-    /// Whether no key or share was given, so that the holders present are prompted.
-    pub(super) fn nobody_is_named(&self) -> bool {
-        self.holder_keys.is_empty() && self.shares.is_empty() && self.pages.is_empty()
-    }
+/// The current holders who may consent, until enough have.
+pub(super) fn awaited_consents(open: &ChangeInProgress<ReshareProgress>) -> Vec<AwaitedHolder> {
+    AwaitedHolder::share_givers(
+        &open.request.chain.current().unlock,
+        &open.progress.consented,
+    )
+}
 
-    /// The arguments for the copies of new shares.
-    pub(super) fn copy_options(&self) -> ShareCopyFlags<'_> {
-        ShareCopyFlags {
-            pin_files: &self.new_pin_files,
-            onto: &self.onto,
-            scans: &self.paper_readbacks,
+/// The new holders who have not confirmed their shares, and are not excused. `people` are about to waive further ones.
+pub(super) fn awaited_confirmations(
+    open: &ChangeInProgress<ReshareProgress>,
+    people: &ReshareHolderArgs,
+) -> Vec<AwaitedHolder> {
+    let ChangeInProgress { request, progress } = open;
+    let old_m = request.chain.current().unlock.threshold().m();
+    let new_m = request.proposal.proposal.manifest.unlock.threshold().m();
+
+    let mut awaited = Vec::new();
+    for (kind, holder, _) in request.encrypted_shares() {
+        let name = holder.name.as_str();
+        // Waivers excuse nobody while fewer than the new M have confirmed.
+        let is_excused = kind == SetKind::Unlock
+            && progress.confirmed.len() >= new_m.into()
+            && progress
+                .waivers
+                .iter()
+                .filter(|it| it.holder == name)
+                .count()
+                >= old_m.into();
+
+        if !is_excused && !people.waives(kind, name) && !has_confirmed(progress, kind, holder) {
+            awaited.push(AwaitedHolder {
+                holder: holder.clone(),
+                gives_share: false,
+                takes_share: true,
+            });
         }
     }
+    awaited
+}
 
-    /// Decrypts all keys and shares. Refuses duplicates and shares that are not from the current set.
-    pub(super) fn gather_for(&self, chain: &ManifestChain) -> Result<HolderCredentials> {
-        let mut collector = ShareCollector::new(chain);
-        HolderCredentials::gather_validated(&self.holder_files(), |offered| {
-            let share_check = ShareCheckOutcome::offer(&mut collector, offered.key, offered.share);
-            let message = describe_refusal(offered.path.display(), offered.key, &share_check);
-            let error = match &share_check {
-                verdict if verdict.is_accepted() => return Ok(()),
-                ShareCheckOutcome::Verdict(verdict) => share_refused(verdict.as_str(), message),
-                ShareCheckOutcome::UnknownHolder(..) => Error::new(ExitKind::Refused, message),
-            };
-            Err(error.with_remedy(share_check.remedy()))
-        })
+/// Whether a new holder of a set has confirmed the share.
+pub(super) fn has_confirmed(progress: &ReshareProgress, set: SetKind, holder: &Holder) -> bool {
+    match set {
+        SetKind::Unlock => has_answered(&progress.confirmed, holder),
+        SetKind::Admin | SetKind::Domain => has_answered(&progress.domain_confirmed, holder),
     }
+}
 
+impl ReshareHolderArgs {
     pub(super) fn holder_files(&self) -> HolderFiles<'_> {
         HolderFiles {
             shares: &self.shares,
@@ -56,100 +75,71 @@ impl ReshareHolderArgs {
     }
 
     /// Whether the old holders waive this holder's confirmation. Recovery holders are never waived.
-    pub(super) fn waives(&self, set: SetKind, holder: &str) -> bool {
+    fn waives(&self, set: SetKind, holder: &str) -> bool {
         set == SetKind::Unlock && self.waived.iter().any(|name| name == holder)
     }
 
-    /// Everybody who gets a new share under the plan, set by set.
-    pub(super) fn expected_holders<'p>(
-        &self,
-        plan: &'p CeremonyPlan,
-    ) -> impl Iterator<Item = (SetKind, &'p PlannedHolder)> {
-        let sets = plan.sets();
-        let all = sets.flat_map(|(kind, set)| set.holders.iter().map(move |holder| (kind, holder)));
-        all.filter(|(kind, holder)| !self.waives(*kind, holder.name.as_str()))
+    /// Decrypts a script's keys and shares. Refuses duplicates and shares that are not from the current set.
+    pub(super) fn gather_for(&self, chain: &ManifestChain) -> Result<HolderCredentials> {
+        let mut collector = ShareCollector::new(chain);
+        HolderCredentials::gather(&self.holder_files(), |offered| {
+            let share_check = ShareCheckOutcome::offer(&mut collector, offered.key, offered.share);
+            let message = format!(
+                "{}, decrypted by {}: {share_check}",
+                offered.path.display(),
+                offered.key.name()
+            );
+            let error = match &share_check {
+                verdict if verdict.is_accepted() => return Ok(()),
+                ShareCheckOutcome::Verdict(verdict) => share_refused(verdict.as_str(), message),
+                ShareCheckOutcome::UnknownHolder(..) => refused(message),
+            };
+            Err(error.with_remedy(share_check.remedy()))
+        })
     }
-}
 
-impl HolderCredentials {
-    /// Checks that every required holder is present or waived.
+    /// Checks that every required holder is `present` or waived.
     pub(super) fn ensure_sufficient(
         &self,
-        people: &ReshareHolderArgs,
+        present: &HolderCredentials,
         plan: &CeremonyPlan,
         chain: &ManifestChain,
     ) -> Result {
         let need = usize::from(chain.current().unlock.threshold().m());
-        if self.shares.len() < need {
+        if present.shares.len() < need {
             let message = format!(
                 "you passed {} of the current set, but {need} are needed",
-                pluralise(self.shares.len(), "share")
+                pluralise(present.shares.len(), "share")
             );
-            return Err(Error::new(ExitKind::Usage, message).remedy_is(concat!(
-                "pass --share and --holder-key for each of M old holders; ",
-                "for remote holders, use --open first"
-            )));
+            return Err(usage(message).remedy_is(
+                "pass --share and --holder-key for each of M old holders; for remote holders, use --open first",
+            ));
         }
 
-        let absent = people
-            .expected_holders(plan)
-            .find(|(_, holder)| !self.has_key(&holder.sign_key));
-        match absent {
-            None => Ok(()),
-            Some((kind, holder)) => Err(missing_key_error(kind, holder)),
+        for (kind, set) in plan.sets() {
+            for holder in &set.holders {
+                let name = holder.name.as_str();
+                let is_here = present
+                    .keys
+                    .iter()
+                    .any(|key| key.public().sign_key == holder.sign_key);
+                if is_here || self.waives(kind, name) {
+                    continue;
+                }
+
+                let message = format!(
+                    "you did not pass the key of new {} holder {name}",
+                    kind.adjective()
+                );
+                return Err(usage(message).remedy_is(match kind {
+                    SetKind::Unlock => "pass --holder-key for each new holder, or --waive for one who cannot come",
+                    SetKind::Admin | SetKind::Domain => {
+                        "pass --holder-key for each holder, because every holder in this holder set must confirm their \
+                         share; for remote holders, use --open first"
+                    }
+                }));
+            }
         }
+        Ok(())
     }
-
-    /// Whether this key's holder is present.
-    fn has_key(&self, key: &HolderKey) -> bool {
-        let mut keys = self.keys.iter();
-        keys.any(|(_, here)| here.public().sign_key == *key)
-    }
-}
-
-/// Describes a refused share: which one, whose key opened it, and why it was refused.
-pub(super) fn describe_refusal(
-    share: impl Display,
-    key: &HolderSecrets,
-    share_check: &ShareCheckOutcome,
-) -> String {
-    format!("{share}, decrypted by {}: {share_check}", key.name())
-}
-
-/// Whether a new holder of a set has confirmed the share.
-pub(super) fn has_confirmed(progress: &ReshareProgress, set: SetKind, holder: &str) -> bool {
-    let confirmations = match set {
-        SetKind::Unlock => &progress.confirmed,
-        SetKind::Admin | SetKind::Domain => &progress.domain_confirmed,
-    };
-    confirmations
-        .iter()
-        .any(|confirmation| confirmation.holder == holder)
-}
-
-/// The prefix for "share" or "holder", such as `recovery `. Empty for the unlock set.
-pub(super) fn set_prefix(set: SetKind) -> String {
-    match set {
-        SetKind::Unlock => String::new(),
-        SetKind::Admin | SetKind::Domain => format!("{} ", set.adjective()),
-    }
-}
-
-fn missing_key_error(kind: SetKind, holder: &PlannedHolder) -> Error {
-    let remedy = match kind {
-        SetKind::Unlock => {
-            "pass --holder-key for each new holder, or --waive for one who cannot come"
-        }
-        SetKind::Admin | SetKind::Domain => {
-            "pass --holder-key for each holder, because every holder in this holder set must confirm their share; \
-             for remote holders, use --open first"
-        }
-    };
-
-    let message = format!(
-        "you did not pass the key of new {}holder {}",
-        set_prefix(kind),
-        holder.name
-    );
-    Error::new(ExitKind::Usage, message).remedy_is(remedy)
 }

@@ -5,24 +5,33 @@ use std::path::{Path, PathBuf};
 use base::{Error, ExitKind, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::is_json;
+use holder::RequestToHolder;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{
-    ReshareAnswer, ReshareTranscript, SignedReshareTranscript,
+    ReshareAnswer, ReshareTranscript, SignedReshareTranscript, check_waivable,
 };
-use operator_protocol::operator::{OperatorOp, ReshareProgress};
+use operator_protocol::operator::{AcceptedShare, OperatorOp, ReshareProgress};
 use operator_protocol::plan::CeremonyPlan;
 use quorum::ManifestChain;
 
+use super::answer::NewShareOptions;
+use super::attendance::{awaited_confirmations, awaited_consents};
 use super::progress::print_progress;
 use super::{ReshareDocuments, submit, verify_reshare};
+use crate::answers::AwaitedHolder;
+use crate::answers::keyboard::HoldersAtKeyboard;
 use crate::change::completion::{ChangeCommitter, VerifiedCommit};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
 use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
-use crate::change::outputs::ChangeDocumentSet;
+use crate::change::outputs::{ChangeDocumentSet, update_holder_checkpoints};
 use crate::cli::parse_name_and_fingerprint;
 use crate::cli::plan_file::{PlanFile, read_approvals};
-use crate::cli::share_copy_args::{ShareCopyArg, ShareMediumArg};
+use crate::cli::share_args::HolderQueue;
+use crate::cli::share_copy_args::{
+    ShareCopyArg, ShareCopyFlags, ShareCopySettings, ShareMediumArg,
+};
+use crate::keys::{check_plugins, paper};
 
 /// Rekey a running, unlocked authority: change its holders or its M-of-N threshold.
 ///
@@ -173,10 +182,12 @@ impl ReshareArgs {
     }
 
     /// Commits the open reshare. Also returns the files written: the waived holders' shares, and the documents.
+    /// `key_files` are those of the holders who have answered in this command.
     pub(super) fn commit_and_write(
         &self,
         open: &ChangeInProgress<ReshareProgress>,
         clearance: CommitClearance,
+        key_files: &[PathBuf],
     ) -> Result<(VerifiedCommit<ReshareTranscript>, Vec<PathBuf>)> {
         let committer = ChangeCommitter::prepare(self, &open.request)?;
         // The authority refuses an incomplete reshare, and reports who is missing.
@@ -187,28 +198,8 @@ impl ReshareArgs {
 
         let done = committer.commit(clearance)?;
         files.extend(committer.write(&done)?);
+        update_holder_checkpoints(key_files, &done.chain)?;
         Ok((done, files))
-    }
-
-    pub(crate) fn plan(&self) -> Result<&Path> {
-        self.plan.as_deref().ok_or_else(|| {
-            Error::new(ExitKind::Usage, "a plan is needed")
-                .remedy_is("name the reviewed plan, such as plan.toml")
-        })
-    }
-
-    /// The operation that opens a reshare for this plan, with its valid approvals.
-    pub(super) fn open_op(
-        &self,
-        plan: &CeremonyPlan,
-        text: &str,
-        minutes: Option<u16>,
-    ) -> Result<OperatorOp> {
-        Ok(OperatorOp::ReshareOpen {
-            plan: text.to_owned(),
-            approvals: read_approvals(&self.approvals, plan)?.all_signatures(),
-            minutes,
-        })
     }
 }
 
@@ -218,7 +209,7 @@ impl ChangeCeremony for ReshareArgs {
     type Transcript = ReshareTranscript;
 
     const NAME: &str = "reshare";
-    const ABORTED: &str = "The reshare was aborted; the old shares are still valid.";
+    const UNCHANGED: &str = "the old shares are still valid";
     const DONE: &str = "The new set is current";
     const REQUEST: ArmourKind = ArmourKind::ReshareRequest;
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Reshare;
@@ -246,18 +237,91 @@ impl ChangeCeremony for ReshareArgs {
         })
     }
 
-    fn build_open_op(&self) -> Result<(OperatorOp, Vec<String>)> {
-        let file = PlanFile::read_approved(self.plan()?, &self.approvals)?;
-        let plan = file.plan(is_json())?;
-        self.off_site.release_kept_keys(&self.socket)?;
-        Ok((
-            self.open_op(&plan, &file.text, self.minutes)?,
-            plan.notices(),
-        ))
+    fn minutes(&self) -> Option<u16> {
+        self.minutes
     }
 
-    fn run_in_person(&self) -> Result {
-        super::in_person::run(self)
+    fn read_plan(&self) -> Result<(CeremonyPlan, String)> {
+        let path = self.plan.as_deref().ok_or_else(|| {
+            Error::new(ExitKind::Usage, "a plan is needed")
+                .remedy_is("name the reviewed plan, such as plan.toml")
+        })?;
+        let file = PlanFile::read_approved(path, &self.approvals)?;
+        Ok((file.plan(is_json())?, file.text))
+    }
+
+    fn notices(plan: &CeremonyPlan) -> Vec<String> {
+        plan.notices()
+    }
+
+    fn open_op(&self, plan: &CeremonyPlan, text: &str, minutes: Option<u16>) -> Result<OperatorOp> {
+        Ok(OperatorOp::ReshareOpen {
+            plan: text.to_owned(),
+            approvals: read_approvals(&self.approvals, plan)?.all_signatures(),
+            minutes,
+        })
+    }
+
+    fn prepare_opening(&self) -> Result {
+        self.off_site.release_kept_keys(&self.socket)
+    }
+
+    fn holders_at_keyboard(
+        &self,
+        plan: &CeremonyPlan,
+        chain: &ManifestChain,
+        is_new: bool,
+    ) -> Result<HoldersAtKeyboard<'_>> {
+        let people = &self.people;
+        let given = people.holder_files();
+        for name in &people.waived {
+            check_waivable(plan, name)?;
+        }
+        if is_new {
+            // Everybody takes their share on this machine.
+            plan.sets().try_for_each(|(_, set)| check_plugins(set))?;
+        }
+
+        let flags = ShareCopyFlags {
+            pin_files: &people.new_pin_files,
+            onto: &people.onto,
+            scans: &people.paper_readbacks,
+        };
+        let copies = ShareCopySettings::read(flags, plan, given.is_interactive())?;
+
+        let queue = if given.is_interactive() {
+            HolderQueue::new(&given)?
+        } else {
+            let present = people.gather_for(chain)?;
+            if is_new {
+                people.ensure_sufficient(&present, plan, chain)?;
+            }
+            HolderQueue::from_credentials(&given, present)
+        };
+
+        let key_owners = queue.key_owners();
+        let mut holders = HoldersAtKeyboard::with_queue(&given, queue);
+        holders.waived = &people.waived;
+        holders.new_shares = NewShareOptions {
+            copies,
+            fingerprints: &people.heard,
+            key_owners,
+            directory: self.out()?.to_owned(),
+            ..NewShareOptions::default()
+        };
+        Ok(holders)
+    }
+
+    fn to_holders(&self, request: ManifestChangeRequest) -> RequestToHolder {
+        RequestToHolder::Reshare(request)
+    }
+
+    fn awaited(&self, open: &ChangeInProgress<ReshareProgress>) -> Vec<AwaitedHolder> {
+        [
+            awaited_consents(open),
+            awaited_confirmations(open, &self.people),
+        ]
+        .concat()
     }
 
     fn submit(&self, answer: &[u8]) -> Result<ReshareProgress> {
@@ -272,13 +336,46 @@ impl ChangeCeremony for ReshareArgs {
         Ok(submit::submit(&self.socket, &answer)?.unwrap_or(open.progress))
     }
 
+    fn missing(progress: &ReshareProgress) -> Option<String> {
+        progress.missing.clone()
+    }
+
+    fn signed(progress: ReshareProgress) -> Vec<AcceptedShare> {
+        [
+            progress.consented,
+            progress.confirmed,
+            progress.domain_confirmed,
+        ]
+        .concat()
+    }
+
     fn show(request: &ManifestChangeRequest, progress: &ReshareProgress) {
         print_progress(request, progress);
     }
 
-    fn commit(&self, open: &ChangeInProgress<ReshareProgress>) -> Result {
-        let clearance = self.off_site.clear_commit(&self.socket)?;
-        let (done, files) = self.commit_and_write(open, clearance)?;
+    fn clear_commit(&self) -> Result<CommitClearance> {
+        self.off_site.clear_commit(&self.socket)
+    }
+
+    fn commit(
+        &self,
+        open: &ChangeInProgress<ReshareProgress>,
+        clearance: CommitClearance,
+        shares: &[PathBuf],
+        key_files: &[PathBuf],
+    ) -> Result {
+        let (done, written) = self.commit_and_write(open, clearance, key_files)?;
+
+        // The holders came in any order. The list follows the rosters, and ends with the documents.
+        let unlock = done.chain.current().unlock.set_id();
+        let mut files = [shares, &written].concat();
+        files.sort_by_key(|file| {
+            let name = paper::parse_path(file);
+            (
+                name.is_none(),
+                name.map(|it| (it.set_id != unlock, it.index)),
+            )
+        });
 
         let before = open.request.chain.current();
         let retirement = done.retire_keys(before, self.off_site, &self.socket);

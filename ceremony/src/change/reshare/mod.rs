@@ -2,15 +2,11 @@
 
 pub(crate) mod answer;
 mod attendance;
-mod call_holders;
-mod cleanup;
 pub(crate) mod command;
 mod fingerprint_check;
 mod guided;
-mod in_person;
 mod new_share;
 mod progress;
-pub(crate) mod steps;
 mod submit;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -19,6 +15,5 @@ mod tests;
 mod verify;
 
 pub use guided::{GuidedReshareArgs, Handover, run_guided};
-pub(crate) use guided::{has_no_block, received_files, unreadable_answers};
 pub use holder::reshare::{NewShareMismatch, ReviewedReshare, decrypt_new_share, review_proposal};
 pub use verify::{ReshareDocuments, verify_reshare};

@@ -1,18 +1,17 @@
 //! A holder takes a new share: makes every copy as a file or on paper, and reads each back.
 
-use std::path::{Path, PathBuf};
-
 use base::Result;
 use holder::reshare::ReshareRole;
-use operator_protocol::change::ManifestChangeRequest;
 use quorum::SetKind;
 
+use super::answer::NewShareOptions;
+use crate::answers::turn::Respondent;
 use crate::change::outputs::create_directory;
 use crate::cli::share_copy_args::{PlannedHolderSlot, ShareCopySettings, create_own_copy};
 use crate::keys::share_copy::{NewShareCopy, ShareMedium};
 use crate::keys::sharefile::{DecryptedShare, ShareFileLabel};
+use crate::terminal::own_copy::save_beside_key;
 use crate::terminal::{HolderAgreement, ShareCopyId};
-use crate::unlock::HolderCheckpointStore;
 use crate::unlock::holder_answer::signed_note;
 
 /// Asks the holder at the terminal for the PINs of the new shares.
@@ -32,25 +31,32 @@ pub(super) fn choose_pins(
     taken.try_for_each(|slot| copies.choose_pins(slot))
 }
 
-/// Decrypts the shares that `request` has for this holder, and creates every copy in `out`, with the holder's chosen
-/// PIN. Returns the copies as they were read back. Each is added to `files` as soon as it is written.
+/// Decrypts the holder's new shares, and creates every copy with the holder's chosen PIN. Returns the copies as they were
+/// read back. Each file is added to `options` as soon as it is written.
 ///
-/// Saves the holder's checkpoint file once the shares have passed their checks, also for a holder who gets none.
+/// All that a holder keeps of a reshare is saved here. The checkpoint file is saved once the shares have passed their
+/// checks, also for a holder who gets none.
 pub(super) fn take_shares(
+    holder: &Respondent<'_>,
     agreed: &HolderAgreement<'_, ReshareRole<'_>>,
-    request: &ManifestChangeRequest,
-    checkpoint_file: &HolderCheckpointStore,
-    out: &Path,
-    copies: &ShareCopySettings,
-    files: &mut Vec<PathBuf>,
+    options: &mut NewShareOptions<'_>,
 ) -> Result<Vec<(SetKind, DecryptedShare)>> {
+    let NewShareOptions {
+        copies,
+        directory: out,
+        files,
+        ..
+    } = options;
+    let earlier = files.len();
     let key = agreed.key();
     let part = agreed.signable();
     let plan = part.proposed.plan;
     let papers = &copies.papers;
 
-    let shares = agreed.decrypt_new_shares(request)?;
-    checkpoint_file.save(&part.updated_checkpoint_file(&shares, signed_note(&part.verified)))?;
+    let shares = agreed.decrypt_new_shares(part.proposed.request)?;
+    holder
+        .checkpoint_file
+        .save(&part.updated_checkpoint_file(&shares, signed_note(&part.verified)))?;
 
     let mut read_back = Vec::new();
     for (kind, opened) in shares {
@@ -81,13 +87,14 @@ pub(super) fn take_shares(
             read_back.push((kind, made));
         }
     }
-    Ok(read_back)
-}
 
-/// Tells a holder about one file of the new share.
-pub(super) fn keep_share_message(file: &Path) -> String {
-    format!(
-        "{} is your new share. It was read back and decrypted; keep it",
-        file.display()
-    )
+    if !options.is_holders_choice {
+        save_beside_key(
+            key,
+            &options.files[earlier..],
+            holder.turn,
+            &mut options.own_copies,
+        )?;
+    }
+    Ok(read_back)
 }

@@ -7,7 +7,8 @@ use operator_protocol::operator::ReshareProgress;
 use quorum::{Holder, SetKind};
 
 use super::attendance::has_confirmed;
-use crate::change::progress_display::{has_answered, header, roster};
+use crate::answers::has_answered;
+use crate::change::progress_display::{header, roster};
 
 /// Shows what is open, each holder's answer, and what is missing.
 pub(super) fn print_progress(request: &ManifestChangeRequest, progress: &ReshareProgress) {
@@ -18,7 +19,7 @@ pub(super) fn print_progress(request: &ManifestChangeRequest, progress: &Reshare
     for name in &progress.one_time_keys {
         let mut slots = request.encrypted_shares();
         if slots.any(|(kind, holder, _)| {
-            holder.name.as_str() == name && !has_confirmed(progress, kind, name)
+            holder.name.as_str() == name && !has_confirmed(progress, kind, holder)
         }) {
             let text = format!(
                 "{name} has submitted a one-time key. Write the request again with --request, and send it to \

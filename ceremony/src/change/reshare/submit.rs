@@ -1,4 +1,4 @@
-//! Shared by local and remote reshares: submitting holders' answers to the authority, writing waived holders' shares,
+//! The operator's side of a reshare: submitting holders' answers to the authority, writing waived holders' shares,
 //! and announcing the new set.
 
 use std::path::{Path, PathBuf};
@@ -11,9 +11,10 @@ use cli_support::terminal_io::print_wrapped;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareTranscript};
 use operator_protocol::operator::{OperatorOp, ReshareProgress};
-use quorum::{Holder, Manifest, ManifestChain, SetKind};
+use quorum::{Manifest, ManifestChain, SetKind};
 use serde_json::json;
 
+use crate::answers::has_answered;
 use crate::change::completion::VerifiedCommit;
 use crate::change::off_site_backup::{KeyRetirement, OffSiteArgs};
 use crate::change::outputs;
@@ -22,26 +23,8 @@ use crate::cli::dealt_shares::print_deletion_advice;
 use crate::keys::paper;
 use crate::terminal::screens;
 
-/// Writes the new share of a holder who does not confirm it, as the authority encrypted it. An identical existing file
-/// is accepted.
-pub(super) fn write_waived_share(
-    out: &Path,
-    manifest: &Manifest,
-    absent: &Holder,
-    encrypted: &str,
-) -> Result<PathBuf> {
-    let path = out.join(outputs::first_copy_name(
-        &manifest.authority,
-        SetKind::Unlock,
-        &manifest.unlock,
-        absent,
-    ));
-
-    outputs::create_unless_identical(&path, encrypted.as_bytes(), FileVisibility::Secret)?;
-    Ok(path)
-}
-
-/// Writes the new share of every waived holder, because the authority discards them after the commit.
+/// Writes the new share of every waived holder, as the authority encrypted it, because the authority discards
+/// them after the commit. An identical existing file is accepted.
 pub(super) fn write_waived_shares(
     out: &Path,
     request: &ManifestChangeRequest,
@@ -50,10 +33,12 @@ pub(super) fn write_waived_shares(
     let manifest = &request.proposal.proposal.manifest;
     let mut paths = Vec::new();
     for (kind, holder, encrypted) in request.encrypted_shares() {
-        let mut confirmed = progress.confirmed.iter();
-        let confirmed = confirmed.any(|confirmation| confirmation.index == holder.index.get());
-        if kind == SetKind::Unlock && !confirmed {
-            paths.push(write_waived_share(out, manifest, holder, encrypted)?);
+        if kind == SetKind::Unlock && !has_answered(&progress.confirmed, holder) {
+            let name =
+                outputs::first_copy_name(&manifest.authority, kind, &manifest.unlock, holder);
+            let path = out.join(name);
+            outputs::create_unless_identical(&path, encrypted.as_bytes(), FileVisibility::Secret)?;
+            paths.push(path);
         }
     }
     Ok(paths)
@@ -150,6 +135,7 @@ fn announce(
     }
 
     println!();
+    outputs::print_destroyed(&retirement.destroyed);
     if off_site.without_off_site_backup {
         warn_no_backup_yet(before, chain);
     }

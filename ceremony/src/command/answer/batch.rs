@@ -9,24 +9,26 @@ use base::error::{error_chain, refused, usage};
 use base::plural::pluralise;
 use base::{Error, Result, files};
 use cli_support::output::{is_json, print_json};
-use cli_support::terminal_io::{self, EchoOffGuard, PromptError};
+use cli_support::terminal_io::{self, PromptError};
 use holder::RequestToHolder;
 use operator_protocol::change::{ManifestChangeRequest, verify_proposal};
+use operator_protocol::plan::HsmChangePlan;
 use operator_protocol::session::SessionPurpose;
 use quorum::{ManifestChain, ShareHeader};
 use serde_json::{Value, json};
 
-use super::discovery::OpenedFiles;
-use super::{AnswerArgs, confirm_purpose, plan_needed, share_needed};
-use crate::change::{hsms, reshare};
+use super::discovery::{OpenedFiles, holds_a_share};
+use super::{AnswerArgs, confirm_purpose, deliver, plan_needed, share_needed, take_turn};
+use crate::answers::turn::plan_of;
+use crate::change::reshare::answer::NewShareOptions;
+use crate::change::reshare::review_proposal;
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::HolderShareArgs;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{DecryptedShare, ShareFileContents};
-use crate::terminal::{HolderTurn, ShareInputError, screens};
+use crate::terminal::{ShareInputError, screens};
 use crate::unlock::fetch_request::{eprint_lines, eprint_wrapped};
-use crate::unlock::holder_answer::AnswerOutput;
-use crate::unlock::{HolderCheckpointFile, HolderCheckpointStore, share_lookup, verify_session};
+use crate::unlock::{HolderCheckpointFile, HolderCheckpointStore, verify_session};
 
 pub(super) fn check_counts(args: &AnswerArgs) -> Result {
     check_count(
@@ -124,6 +126,7 @@ struct AnswerBatch<'a> {
 struct PrecheckedRequest<'a> {
     file: &'a Path,
     request: RequestToHolder,
+    new_shares: NewShareOptions<'a>,
     out: PathBuf,
 }
 
@@ -150,14 +153,13 @@ impl<'a> AnswerBatch<'a> {
             return Ok(());
         }
 
-        let _quiet = (args.turn() == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
         let (key, mut shares) = match self.opened.take() {
             Some(OpenedFiles { key, shares }) => (key, shares),
             None => (args.open_key()?, Vec::new()),
         };
         shares.extend(self.open_shares(&key, &waiting)?);
 
-        for one in &waiting {
+        for one in &mut waiting {
             eprint_lines(&[String::new(), format!("{}:", one.file.display())])?;
             match self.answer(one, &key, &shares) {
                 Ok(mut report) => {
@@ -209,22 +211,18 @@ impl<'a> AnswerBatch<'a> {
         }
         files::ensure_absent(&out)?;
 
-        let with_plan = |request| {
-            self.find_plan(request)
-                .map(|plan| self.args.answer_options(plan, answer_output(&out)))
-        };
+        let plan = request.change().map(|change| self.find_plan(change));
+        let new_shares = self.args.check_plan(&request, plan.transpose()?, false)?;
         match &request {
             RequestToHolder::Share(_) if self.shares.is_empty() && self.opened.is_none() => {
                 return Err(share_needed(purpose));
             }
             RequestToHolder::Share(_) | RequestToHolder::Split(_) => {}
             RequestToHolder::Reshare(request) => {
-                reshare::answer::ReshareResponder::new(&with_plan(request)?, request)?
-                    .review(request)?;
+                review_proposal(request.unverified_proposal(&plan_of(request)?))?;
             }
-            RequestToHolder::Hsms(change, request) => {
-                let plan = hsms::answer::check(&with_plan(request)?, *change, request)?;
-                verify_proposal(request.unverified_proposal(&plan))?;
+            RequestToHolder::Hsms(_, request) => {
+                verify_proposal(request.unverified_proposal(&plan_of::<HsmChangePlan>(request)?))?;
             }
         }
         if self.opened.is_none() {
@@ -239,7 +237,12 @@ impl<'a> AnswerBatch<'a> {
                 .holder_files()
                 .ensure_own_copies(self.args.own_copy)?;
         }
-        Ok(PrecheckedRequest { file, request, out })
+        Ok(PrecheckedRequest {
+            file,
+            request,
+            new_shares,
+            out,
+        })
     }
 
     /// The reviewed plan that has the text of the request's.
@@ -303,55 +306,32 @@ impl<'a> AnswerBatch<'a> {
 
     fn answer(
         &self,
-        one: &PrecheckedRequest<'_>,
+        one: &mut PrecheckedRequest<'_>,
         key: &HolderSecrets,
         shares: &[DecryptedShare],
     ) -> Result<Value> {
-        let args = self.args;
-        let output = answer_output(&one.out);
         let chain = one.request.chain();
         let share = best_share(chain, shares, |opened| opened.share().header());
-        let header = || match best_share(chain, &self.headers, ShareHeader::clone) {
-            Some(given) => Ok(Some(given.clone())),
-            None => share_lookup::find_own_share(key, chain),
+        let header = best_share(chain, &self.headers, ShareHeader::clone).cloned();
+
+        let needs_share = match &one.request {
+            RequestToHolder::Share(_) => true,
+            // The answer would lack the consent that this holder may have meant to give.
+            RequestToHolder::Reshare(_) => self.lacks_a_share && holds_a_share(key, &one.request),
+            RequestToHolder::Hsms(..) | RequestToHolder::Split(_) => false,
         };
-        let no_share = || {
-            refused(format!(
+        if needs_share && share.is_none() {
+            return Err(refused(format!(
                 "none of the shares that could be decrypted is for {}",
                 chain.current().authority
             ))
-            .remedy_is("pass --share or --paper with your share of that D-TA")
-        };
-
-        match &one.request {
-            RequestToHolder::Share(request) => {
-                let responder = args.share_responder(request, one.request.purpose(), output);
-                responder.write_answer_with(key, share.ok_or_else(no_share)?)
-            }
-            RequestToHolder::Reshare(request) => {
-                // The answer would lack the consent that this holder may have meant to give.
-                let holds_one = chain
-                    .current()
-                    .unlock
-                    .holder_by_key(&key.public().sign_key)
-                    .is_some();
-                if holds_one && share.is_none() && self.lacks_a_share {
-                    return Err(no_share());
-                }
-
-                let args = args.answer_options(self.find_plan(request)?, output);
-                reshare::answer::ReshareResponder::new(&args, request)?
-                    .answer(&args, request, key, share)
-            }
-            RequestToHolder::Hsms(change, request) => {
-                let args = args.answer_options(self.find_plan(request)?, output);
-                let plan = hsms::answer::check(&args, *change, request)?;
-                hsms::answer::answer(&args, request, &plan, key, header()?.as_ref())
-            }
-            RequestToHolder::Split(request) => args
-                .signer(key, header()?.as_ref())
-                .write_answer(request, output),
+            .remedy_is("pass --share or --paper with your share of that D-TA"));
         }
+
+        // The batch prints one JSON object for all requests, so no single answer prints its own.
+        let holder = self.args.respondent(key, share, header);
+        let answer = take_turn(&holder, &one.request, &mut one.new_shares)?;
+        deliver(answer, Some(&one.out), false)
     }
 
     fn skip_share(&mut self, share: &HolderShareArgs, error: ShareInputError) -> Result {
@@ -412,14 +392,6 @@ impl<'a> AnswerBatch<'a> {
             names.join(", ")
         );
         Err(Error::new(exit, message).with_remedy((done > 0).then_some(send)))
-    }
-}
-
-/// The batch prints one JSON object for all requests, so no single answer prints its own.
-fn answer_output(file: &Path) -> AnswerOutput<'_> {
-    AnswerOutput {
-        file: Some(file),
-        json: false,
     }
 }
 

@@ -3,27 +3,21 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use cli_support::terminal_io::{self, RequiredInput};
+use cli_support::terminal_io::RequiredInput;
 use holder::RequestToHolder;
 use operator_protocol::session::SessionPurpose;
-use quorum::{Holder, ManifestChain};
 
 use super::{AnswerArgs, reviewed_plan};
-use crate::cli::dealt_shares::{OWN_COPY_REMEDY, may_drill};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::DecryptedShare;
-use crate::terminal::{HolderTurn, prompts, screens};
-use crate::unlock::fetch_request::eprint_wrapped;
-use crate::unlock::file_search::{self, FileSearchResults, is_named_for};
-use crate::unlock::interactive::choose;
+use crate::terminal::HolderTurn;
+use crate::terminal::holder_files::{ask_for_key, ask_for_share};
+use crate::unlock::file_search::{self, FileSearchResults};
 
 pub(super) const KEY_FILE: RequiredInput = RequiredInput {
     what: "your key file",
     remedy: "pass --holder-key, or run it on a terminal",
 };
-
-/// What a current holder types to answer a reshare without the old share.
-const NO_SHARE: &str = "none";
 
 /// The key that a holder has opened at the terminal, and the shares that the command line does not name.
 pub(super) struct OpenedFiles {
@@ -51,8 +45,12 @@ pub(super) fn ask_for_files(
     let key = if names_the_key {
         args.open_key()?
     } else {
-        let (file, key) = ask_for_key(&search_near(args), requests)?;
-        args.holder_key = Some(file);
+        let rosters = requests
+            .iter()
+            .flat_map(|it| it.chain().current().unlock.roster());
+        let names = Vec::from_iter(rosters.map(|holder| holder.name.as_str()));
+        let key = ask_for_key(&search_near(args), &names, &[])?.expect("no word ends the question");
+        args.holder_key = key.file().map(Path::to_owned);
         key
     };
     let found = search_near(args);
@@ -75,7 +73,10 @@ pub(super) fn ask_for_files(
                 .iter()
                 .any(|it| it.share().header().genesis == authority);
             if needs_share && !is_open {
-                shares.extend(ask_for_share(&found, &key, request)?);
+                let set = &request.chain().current().unlock;
+                let is_drill = request.purpose() == SessionPurpose::Drill;
+                // A share that does not fit may show that the request is forged, and the turn says so.
+                shares.extend(ask_for_share(&found, &key, set, is_drill, |_| None)?);
             }
         }
     }
@@ -100,7 +101,7 @@ fn names_a_share(args: &AnswerArgs) -> bool {
     !args.share.is_empty() || !args.paper.is_empty()
 }
 
-fn holds_a_share(key: &HolderSecrets, request: &RequestToHolder) -> bool {
+pub(super) fn holds_a_share(key: &HolderSecrets, request: &RequestToHolder) -> bool {
     let set = &request.chain().current().unlock;
     set.holder_by_key(&key.public().sign_key).is_some()
 }
@@ -109,71 +110,6 @@ fn holds_a_share(key: &HolderSecrets, request: &RequestToHolder) -> bool {
 fn search_near(args: &AnswerArgs) -> FileSearchResults {
     let named = args.holder_key.iter().chain(&args.requests);
     file_search::find_files(named.filter_map(|file| file.parent()))
-}
-
-fn ask_for_key(
-    found: &FileSearchResults,
-    requests: &[&RequestToHolder],
-) -> Result<(PathBuf, HolderSecrets)> {
-    let is_asked = |file: &Path| {
-        requests
-            .iter()
-            .any(|one| holder_of_key_file(file, one.chain()).is_some())
-    };
-    let mut offered = Vec::from_iter(found.with_extension("holder"));
-    offered.sort_by_key(|file| !is_asked(file));
-
-    loop {
-        let file = PathBuf::from(choose("Key file", &offered, &[])?);
-        if let Some(key) = screens::open_named_key(&file)? {
-            return Ok((file, key));
-        }
-    }
-}
-
-/// Opens the share that the request identifies. If there is none, or it does not open, the holder chooses one. `None`
-/// if the holder answers a reshare without a share.
-fn ask_for_share(
-    found: &FileSearchResults,
-    key: &HolderSecrets,
-    request: &RequestToHolder,
-) -> Result<Option<DecryptedShare>> {
-    let set = &request.chain().current().unlock;
-    let offered = found.shares_for(key, set);
-
-    // A drill tests only the copy that it reads, so the holder chooses even between two files of the same name.
-    let is_drill = request.purpose() == SessionPurpose::Drill;
-    let copies = offered.iter().filter(|file| is_named_for(file, set, None));
-    let has_choice = is_drill && copies.count() > 1;
-    let mut identified = file_search::identify_share(&offered, key, set).filter(|_| !has_choice);
-
-    loop {
-        let answer = match identified.take() {
-            Some(file) => prompts::announce_share(file),
-            None if request.purpose() == SessionPurpose::Reshare => {
-                eprint_wrapped("You consent with your old share. If you have lost it, type none.")?;
-                let words = [prompts::ON_PAPER, NO_SHARE];
-                choose("Old share file, or paper", &offered, &words)?
-            }
-            None => choose("Share file, or paper", &offered, &[prompts::ON_PAPER])?,
-        };
-
-        if answer == NO_SHARE {
-            return Ok(None);
-        }
-        if is_drill && !may_drill(answer.as_ref())? {
-            terminal_io::print_diagnostic("try: ", OWN_COPY_REMEDY);
-        } else if let Some(share) = screens::allow_retry(prompts::open_answer(&answer, key))? {
-            return Ok(Some(share));
-        }
-    }
-}
-
-/// The current holder after whom a key file is named.
-fn holder_of_key_file<'c>(key_file: &Path, chain: &'c ManifestChain) -> Option<&'c Holder> {
-    let name = key_file.file_stem()?;
-    let roster = chain.current().unlock.roster();
-    roster.iter().find(|holder| name == holder.name.as_str())
 }
 
 /// `east-unlock-1a2b3c4d-alice.txt` in the current directory, with a number if the holder answers once more.

@@ -7,26 +7,31 @@ mod reviewed_plan;
 use std::path::{Path, PathBuf};
 
 use base::error::usage;
-use base::{Error, ExitKind, Result, files};
+use base::files::{self, FileVisibility};
+use base::{Error, ExitKind, Result};
 use cli_support::ignored_args;
-use cli_support::output::is_json;
+use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput};
 use holder::RequestToHolder;
-use operator_protocol::session::{SessionPurpose, SessionRequest};
+use operator_protocol::session::SessionPurpose;
 use quorum::ShareHeader;
+use serde_json::{Value, json};
 
 use self::discovery::OpenedFiles;
-use crate::change::{hsms, reshare};
+use crate::answers::turn::{Answer, Respondent};
+use crate::change::hsms::command::read_hsm_plan;
+use crate::change::reshare::answer::NewShareOptions;
 use crate::cli::parse_name_and_fingerprint;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::{HolderFiles, HolderShareArgs};
-use crate::cli::share_copy_args::{ShareCopyArg, ShareCopyFlags, ShareMediumArg};
-use crate::join_split::answer::SplitConsentSigner;
+use crate::cli::share_copy_args::{
+    ShareCopyArg, ShareCopyFlags, ShareCopySettings, ShareMediumArg,
+};
 use crate::keys::HolderSecrets;
+use crate::keys::sharefile::DecryptedShare;
 use crate::terminal::{EchoTarget, HolderTurn, screens};
-use crate::unlock::command::{SessionRequestSource, ShareResponder};
+use crate::unlock::command::with_verdict;
 use crate::unlock::fetch_request::{eprint_wrapped, read_text};
-use crate::unlock::holder_answer::{AnswerOutput, HolderAnswerOptions};
-use crate::unlock::share_lookup;
 
 const PURPOSE: RequiredInput = RequiredInput {
     what: "the expected purpose of the request",
@@ -90,9 +95,9 @@ pub struct AnswerArgs {
     /// tool has asked for your key file, it also chooses a name for the answer file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The directory for your new share; created if missing.
-    #[arg(long, value_name = "DIR", default_value = ".", help_heading = RESHARE)]
-    dir: PathBuf,
+    /// The directory for your new share; created if missing [default: the current one, and that of your key file].
+    #[arg(long, value_name = "DIR", help_heading = RESHARE)]
+    dir: Option<PathBuf>,
     /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
     #[arg(long, value_name = "HOLDER:COPY=FILE", help_heading = RESHARE)]
     new_pin_file: Vec<ShareCopyArg<PathBuf>>,
@@ -131,7 +136,7 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
         args.ensure_all_used(&Vec::from_iter(requests.iter().flatten()))?;
     }
     let is_guided = discovery::is_needed(&args, &Vec::from_iter(requests.iter().flatten()));
-    let _quiet = is_guided.then(EchoOffGuard::begin);
+    let _quiet = (args.turn() == HolderTurn::AtTerminal).then(EchoOffGuard::begin);
 
     if requests.len() > 1 {
         let mut opened = None;
@@ -150,11 +155,9 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
 
     let request = requests.remove(0)?;
     args.check_single(&request, is_guided)?;
-    if is_guided {
-        let opened = discovery::ask_for_files(&mut args, &[&request])?;
-        return args.answer_opened(&request, opened);
-    }
-    args.answer_single(&request)
+    let opened = is_guided.then(|| discovery::ask_for_files(&mut args, &[&request]));
+    args.answer_single(&request, opened.transpose()?)
+        .map_err(with_verdict)
 }
 
 impl AnswerArgs {
@@ -209,7 +212,10 @@ impl AnswerArgs {
         let arguments = [
             ("--plan", has_spare_plan),
             ("--pin-file", !self.pin_file.is_empty() && !opens_a_share),
-            ("--dir", self.dir != Path::new(".")),
+            (
+                "--dir",
+                self.dir.as_ref().is_some_and(|dir| dir != Path::new(".")),
+            ),
             ("--new-pin-file", !self.new_pin_file.is_empty()),
             ("--onto", !self.onto.is_empty()),
             ("--paper-readback", !self.paper_readback.is_empty()),
@@ -249,77 +255,85 @@ impl AnswerArgs {
         Ok(())
     }
 
-    /// Answers with the files on the command line.
-    fn answer_single(&self, request: &RequestToHolder) -> Result {
-        let output = self.single_output();
-        match request {
-            RequestToHolder::Share(session) => self
-                .share_responder(session, request.purpose(), output)
-                .write_answer(&HolderShareArgs::all_from(&self.holder_files())[0]),
-            RequestToHolder::Reshare(request) => {
-                reshare::answer::run(&self.single_options()?, request)
-            }
-            RequestToHolder::Hsms(change, request) => {
-                hsms::answer::run(&self.single_options()?, *change, request)
-            }
-            RequestToHolder::Split(request) => {
-                let (key, share) = share_lookup::open_key(&self.holder_files(), &request.chain)?;
-                self.signer(&key, share.as_ref())
-                    .write_answer(request, output)
-                    .map(drop)
-            }
+    /// Answers with the files on the command line, and those that the holder has `opened` at the terminal.
+    fn answer_single(&self, request: &RequestToHolder, opened: Option<OpenedFiles>) -> Result {
+        let out = self.out.as_deref();
+        let plan = self.plan.first().map(PathBuf::as_path);
+        let mut new_shares = self.check_plan(request, plan, is_json())?;
+        // If the answer goes to standard output, nothing else may.
+        if out.is_none() {
+            terminal_io::redirect_to_stderr();
         }
-    }
 
-    /// Answers with the files that the holder has opened at the terminal, and any share on the command line.
-    fn answer_opened(&self, request: &RequestToHolder, opened: OpenedFiles) -> Result {
-        let OpenedFiles { key, mut shares } = opened;
-        let output = self.single_output();
         let named = HolderShareArgs::all_from(&self.holder_files()).pop();
-
-        let mut share = || match &named {
-            Some(named) => named.open(&key).map(Some),
-            None => Ok(shares.pop()),
+        let unusable = |source: &HolderShareArgs, error| {
+            source.unusable_error(error, || Some(request.chain().clone()))
         };
-        // A change of HSMs and a split only verify the request with the share, which needs no PIN.
-        let header = || match &named {
-            Some(named) => Ok(Some(named.decrypt(&key)?.header())),
-            None => share_lookup::find_own_share(&key, request.chain()),
-        };
-
-        match request {
-            RequestToHolder::Share(session) => {
-                let share = share()?.ok_or_else(|| share_needed(request.purpose()))?;
-                self.share_responder(session, request.purpose(), output)
-                    .write_answer_with(&key, &share)?
-            }
-            RequestToHolder::Reshare(request) => {
-                let options = self.single_options()?;
-                let responder = reshare::answer::ReshareResponder::new(&options, request)?;
-                responder.answer(&options, request, &key, share()?.as_ref())?
-            }
-            RequestToHolder::Hsms(change, request) => {
-                let options = self.single_options()?;
-                let plan = hsms::answer::check(&options, *change, request)?;
-                hsms::answer::answer(&options, request, &plan, &key, header()?.as_ref())?
-            }
-            RequestToHolder::Split(request) => self
-                .signer(&key, header()?.as_ref())
-                .write_answer(request, output)?,
-        };
-        Ok(())
-    }
-
-    fn single_output(&self) -> AnswerOutput<'_> {
-        AnswerOutput {
-            file: self.out.as_deref(),
-            json: is_json(),
+        // Nobody should type a passphrase and only then learn that it was for nothing.
+        if let Some(source) = named.as_ref().filter(|_| self.passphrase_file.is_none()) {
+            source.precheck().map_err(|error| unusable(source, error))?;
         }
+        let (key, mut share) = match opened {
+            Some(OpenedFiles { key, mut shares }) => (key, shares.pop()),
+            None => (self.open_key()?, None),
+        };
+
+        let mut header = None;
+        if let Some(source) = &named {
+            let decrypted = source
+                .decrypt(&key)
+                .map_err(|error| unusable(source, error))?;
+            match request {
+                RequestToHolder::Share(_) | RequestToHolder::Reshare(_) => {
+                    let opened = source.with_pin(decrypted);
+                    share = Some(opened.map_err(|error| unusable(source, error))?);
+                }
+                // These only verify the request with the share, which needs no PIN.
+                RequestToHolder::Hsms(..) | RequestToHolder::Split(_) => {
+                    header = Some(decrypted.header());
+                }
+            }
+        }
+
+        let holder = self.respondent(&key, share.as_ref(), header);
+        let answer = take_turn(&holder, request, &mut new_shares)?;
+        deliver(answer, out, is_json()).map(drop)
     }
 
-    fn single_options(&self) -> Result<HolderAnswerOptions<'_>> {
-        let plan = self.plan.first().ok_or_else(plan_needed)?;
-        Ok(self.answer_options(plan, self.single_output()))
+    /// Compares the request's plan, if it has one, with the `reviewed` one, so that a mismatch shows before the passphrase
+    /// prompt. Returns how the holder takes a new share.
+    fn check_plan(
+        &self,
+        request: &RequestToHolder,
+        reviewed: Option<&Path>,
+        json: bool,
+    ) -> Result<NewShareOptions<'_>> {
+        let Some(change) = request.change() else {
+            return Ok(NewShareOptions::default());
+        };
+        let file =
+            PlanFile::read(reviewed.ok_or_else(plan_needed)?)?.matching_request(&change.plan);
+
+        if let RequestToHolder::Hsms(kind, _) = request {
+            let (_, text) = read_hsm_plan(*kind, file, json)?;
+            change.compare_plan(&text)?;
+            return Ok(NewShareOptions::default());
+        }
+        let plan = file.plan(json)?;
+        change.compare_plan(&file.text)?;
+
+        let flags = ShareCopyFlags {
+            pin_files: &self.new_pin_file,
+            onto: &self.onto,
+            scans: &self.paper_readback,
+        };
+        Ok(NewShareOptions {
+            copies: ShareCopySettings::read(flags, &plan, self.holder_files().is_interactive())?,
+            fingerprints: &self.heard,
+            directory: self.dir.clone().unwrap_or_else(|| ".".into()),
+            is_holders_choice: self.dir.is_some(),
+            ..NewShareOptions::default()
+        })
     }
 
     fn key_file(&self) -> &Path {
@@ -340,54 +354,16 @@ impl AnswerArgs {
         self.holder_files().turn(EchoTarget::Stderr)
     }
 
-    fn share_responder<'a>(
-        &'a self,
-        request: &'a SessionRequest,
-        purpose: SessionPurpose,
-        output: AnswerOutput<'a>,
-    ) -> ShareResponder<'a> {
-        ShareResponder {
-            checkpoint_file: self.seen.as_deref(),
-            key_file: self.key_file(),
-            passphrase_file: self.passphrase_file.as_deref(),
-            purpose,
-            source: SessionRequestSource::Text(request),
-            output,
-        }
-    }
-
-    fn signer<'a>(
+    fn respondent<'a>(
         &'a self,
         key: &'a HolderSecrets,
-        share: Option<&'a ShareHeader>,
-    ) -> SplitConsentSigner<'a> {
-        SplitConsentSigner {
-            key,
-            share,
-            key_file: self.key_file(),
-            checkpoint_file: self.seen.as_deref(),
-            turn: self.turn(),
-        }
-    }
-
-    fn answer_options<'a>(
-        &'a self,
-        plan: &'a Path,
-        output: AnswerOutput<'a>,
-    ) -> HolderAnswerOptions<'a> {
-        HolderAnswerOptions {
-            plan,
-            files: self.holder_files(),
-            checkpoint_file: self.seen.as_deref(),
-            copies: ShareCopyFlags {
-                pin_files: &self.new_pin_file,
-                onto: &self.onto,
-                scans: &self.paper_readback,
-            },
+        share: Option<&'a DecryptedShare>,
+        header: Option<ShareHeader>,
+    ) -> Respondent<'a> {
+        Respondent {
+            header,
             waived: &self.waive,
-            fingerprints: &self.heard,
-            directory: &self.dir,
-            output,
+            ..Respondent::new(key, share, self.seen.as_deref(), self.turn())
         }
     }
 
@@ -400,6 +376,56 @@ impl AnswerArgs {
             passphrase_files: self.passphrase_file.as_slice(),
         }
     }
+}
+
+/// Like [`Respondent::answer`], but it is a mistake to have nothing to give or to take.
+fn take_turn(
+    holder: &Respondent<'_>,
+    request: &RequestToHolder,
+    new_shares: &mut NewShareOptions<'_>,
+) -> Result<Answer> {
+    holder.answer(request, new_shares)?.ok_or_else(|| {
+        if let RequestToHolder::Share(_) = request {
+            return share_needed(request.purpose());
+        }
+        let message = format!(
+            "{} is not a new holder, and cannot consent without the old share",
+            holder.key.name()
+        );
+        Error::new(ExitKind::Refused, message).remedy_is(
+            "pass --share with your current share, or use the key that is listed in the plan",
+        )
+    })
+}
+
+/// Writes the answer to the new file `out`, or else to standard output. Returns the whole report, which `json` prints.
+fn deliver(answer: Answer, out: Option<&Path>, json: bool) -> Result<Value> {
+    let mut report = answer.report;
+    let mut advice = answer.advice;
+    match out {
+        Some(path) => {
+            files::create(path, answer.text.as_bytes(), FileVisibility::Public)?;
+            report["answer_file"] = json!(path.to_string_lossy());
+            advice.push(format!(
+                "Wrote {}. Send it to the operator before the request expires. Any channel will do, because it has no \
+                 secret that others can read.",
+                path.display()
+            ));
+        }
+        None if json => report["answer"] = json!(answer.text),
+        None => print!("{}", answer.text),
+    }
+    if answer.needs_another {
+        advice.push(
+            "You have no new share yet. The operator will send you the request again; answer that too.".to_owned(),
+        );
+    }
+
+    match json {
+        true => print_json(&report)?,
+        false => advice.iter().try_for_each(|line| eprint_wrapped(line))?,
+    }
+    Ok(report)
 }
 
 fn share_needed(purpose: SessionPurpose) -> Error {

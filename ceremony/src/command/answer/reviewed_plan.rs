@@ -19,9 +19,9 @@ use quorum::ManifestHash;
 use super::AnswerArgs;
 use crate::cli::plan_file::PlanFile;
 use crate::keys::HolderSecrets;
+use crate::terminal::holder_files::choose;
 use crate::unlock::fetch_request::eprint_wrapped;
 use crate::unlock::file_search::FileSearchResults;
-use crate::unlock::interactive::choose;
 
 /// A plan among the files at hand.
 struct FoundPlan<'a> {

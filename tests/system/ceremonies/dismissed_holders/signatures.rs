@@ -92,7 +92,7 @@ impl<'a> HolderLaptop<'a> {
 
             let printed = self.answer("false", &["old", share], "").failed(4);
             assert_contains(&printed, &format!("{NOT_IN_CHAIN} ./papers/{share}.share"));
-            assert_contains(&printed, "pass your current share with --share");
+            assert_contains(&printed, "pass your current share to `dta answer`");
             assert_contains(&printed, MAY_BE_FORGED);
         }
         assert!(!self.has_a_record_of_the_d_ta());

@@ -7,7 +7,7 @@ use crate::common::faulty_hsm::compile;
 use crate::common::pty::{Pty, PtyOptions};
 
 /// How many prompts a reshare has before its last holder has a share.
-pub(super) const PROMPTS: usize = 16;
+pub(super) const PROMPTS: usize = 14;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum HumanMistake {
@@ -83,12 +83,6 @@ impl LossScenario {
         for name in &self.holders {
             dialogue.push(("Key file", format!("../{name}.holder")));
             dialogue.push(("Passphrase for", PASSPHRASE.to_owned()));
-            if self.quorum().contains(name) {
-                dialogue.push((
-                    "Share file",
-                    self.run(&format!("printf %s {}", stick(name))),
-                ));
-            }
             dialogue.push(("[y/N] ", "y".to_owned()));
             dialogue.push(("PIN: ", String::new()));
             dialogue.push(("Press Enter", String::new()));

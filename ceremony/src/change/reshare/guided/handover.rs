@@ -113,7 +113,10 @@ impl Handover<'_> {
         // The question may have been open for long, and a commit takes whichever reshare is open.
         let clearance = AT_ONCE.clear_commit(&reshare.steps.socket)?;
         let open = reshare.refresh(&open)?;
-        reshare.steps.commit_and_write(&open, clearance).map(drop)
+        reshare
+            .steps
+            .commit_and_write(&open, clearance, &[])
+            .map(drop)
     }
 
     /// Does what is left after the commit, in this run or an earlier one. Fails while the temporary seal key exists.

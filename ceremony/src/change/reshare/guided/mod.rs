@@ -7,12 +7,12 @@
 mod completed;
 mod draft;
 mod handover;
-mod inbox;
 mod last_plan;
 mod next_steps;
+mod received;
 mod workspace;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::error::{conflict, error_chain};
 use base::files::{self, FileVisibility};
@@ -33,13 +33,14 @@ use wire::ProblemType;
 use self::completed::CompletedPlan;
 use self::draft::HolderChangeArgs;
 pub use self::handover::Handover;
-pub(crate) use self::inbox::{has_no_block, received_files, unreadable_answers};
 use self::workspace::ReshareFiles;
 use super::command::{ReshareArgs, ReshareHolderArgs};
-use super::{in_person, submit};
-use crate::change::driver::{self, ChangeInProgress, InPersonStart, MAX_OPEN_MINUTES};
+use super::submit;
+use crate::answers::directory;
+use crate::answers::inbox::print_not_counted;
+use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, MAX_OPEN_MINUTES, OpenChange};
 use crate::change::off_site_backup::OffSiteArgs;
-use crate::change::outputs::update_holder_checkpoints;
+use crate::cli::approvals;
 use crate::cli::plan_file::PlanFile;
 
 type OpenReshare = ChangeInProgress<ReshareProgress>;
@@ -137,7 +138,15 @@ impl GuidedReshare {
 
         let mut key_files = Vec::new();
         if open.progress.missing.is_some() && self.are_holders_present(&open)? {
-            key_files = in_person::add_answers(&self.steps, &plan, &open)?;
+            let mut holders = self
+                .steps
+                .holders_at_keyboard(&plan, &open.request.chain, false)?;
+            let further = holders.others_if_none_is_named();
+            holders.answer(&mut self.answerable(&mut open), further)?;
+
+            // The operator is next, and must not see the last holder's screen.
+            holders.keyboard.vacate()?;
+            key_files = holders.key_files;
             open = self.refresh(&open)?;
         }
 
@@ -153,23 +162,25 @@ impl GuidedReshare {
 
     /// Opens the reshare unless it is open, writes its request, and submits the answers in this directory.
     fn collect_answers(&self) -> Result<(CeremonyPlan, OpenReshare)> {
-        let (plan, open) = self.join_or_open()?;
-        let earlier = self.files.read_request()?;
-        if self.files.write_request(&open.request)? {
+        let (plan, mut open) = self.join_or_open()?;
+        if let Some(earlier) = self.files.write_request(&open.request)? {
             let text = format!(
                 "the earlier request has ended, because it expired or was aborted, or the D-TA was locked or restarted. \
                  Every holder must answer the new request, and destroy any share that the earlier one gave them.{}",
-                earlier
-                    .as_ref()
-                    .map(next_steps::void_share_marks)
-                    .unwrap_or_default()
+                next_steps::void_share_marks(&earlier)
             );
             print_diagnostic("note: ", &text);
         }
 
-        let refused = inbox::submit_answers(&self.steps.socket, &open.request)?;
-        next_steps::print_not_counted(&refused);
+        print_not_counted(&directory::submit_answers(&mut self.answerable(&mut open))?);
         Ok((plan, self.refresh(&open)?))
+    }
+
+    fn answerable<'a>(&'a self, open: &'a mut OpenReshare) -> OpenChange<'a, ReshareArgs> {
+        OpenChange {
+            change: &self.steps,
+            open,
+        }
     }
 
     /// Whether the operator has run the command once too often, rather than to begin another reshare.
@@ -254,33 +265,32 @@ impl GuidedReshare {
             return Ok((self.parse_plan(&file)?, open));
         }
 
-        let (mut approvals, mut refused) = inbox::read_approvals()?;
-        let paths = Vec::from_iter(approvals.iter().map(|(path, _)| PathBuf::from(path)));
-        let file = PlanFile::read_approved(&self.files.plan, &paths)?;
+        let (mut approvals, mut refused) = approvals::find(Path::new("."))?;
+        let file = PlanFile::read_approved(&self.files.plan, &[".".into()])?;
         let plan = self.parse_plan(&file)?;
         self.check_with_authority(&file.text)
             .map_err(|error| self.with_way_out(error, &format!("correct {shown}")))?;
         next_steps::print_plan(&plan, self.chain.current(), &self.files);
 
-        inbox::drop_other_ceremonies(&mut approvals, &plan);
+        received::drop_other_ceremonies(&mut approvals, &plan);
         let approved = match VerifiedApprovals::check(&plan, approvals) {
             Ok(approved) => approved,
             Err(too_few) => {
                 refused.extend(too_few.bad.iter().map(ToString::to_string));
-                next_steps::print_not_counted(&refused);
+                print_not_counted(&refused);
                 return Err(next_steps::wait_for_approvers(&plan, &too_few, self));
             }
         };
         refused.extend(approved.rejected().iter().map(ToString::to_string));
-        next_steps::print_not_counted(&refused);
+        print_not_counted(&refused);
 
-        self.steps.off_site.release_kept_keys(&self.steps.socket)?;
+        self.steps.prepare_opening()?;
         let opening = OperatorOp::ReshareOpen {
             plan: file.text.clone(),
             approvals: approved.all_signatures(),
             minutes: Some(MAX_OPEN_MINUTES),
         };
-        let open = InPersonStart::New(Box::new(opening)).open(&self.steps, &file.text)?;
+        let open = driver::open_change::<ReshareArgs>(&self.steps.socket, opening, &file.text)?;
         Ok((plan, open))
     }
 
@@ -313,22 +323,14 @@ impl GuidedReshare {
 
     /// The same reshare with its latest answers. Its request changes when a holder has sent a one-time key.
     fn refresh(&self, before: &OpenReshare) -> Result<OpenReshare> {
-        let open = self.find_open()?;
-        let Some(open) = open.filter(|open| open.request.proposal == before.request.proposal)
-        else {
-            return Err(
-                conflict("the reshare has ended while this command was running")
-                    .remedy_is(format!("run `{}` again", self.command)),
-            );
-        };
-
+        let open = driver::refresh(&self.steps, before)?;
         self.files.write_request(&open.request)?;
         Ok(open)
     }
 
     fn are_holders_present(&self, open: &OpenReshare) -> Result<bool> {
         let people = &self.steps.people;
-        if !people.nobody_is_named() {
+        if !people.holder_files().is_empty() {
             return Ok(true);
         }
 
@@ -366,8 +368,7 @@ impl GuidedReshare {
 
         // The question may have been open for long, and a commit takes whichever reshare is open.
         let open = self.refresh(open)?;
-        let (commit, written) = self.steps.commit_and_write(&open, clearance)?;
-        update_holder_checkpoints(key_files.iter().map(PathBuf::as_path), &commit.chain)?;
+        let (commit, written) = self.steps.commit_and_write(&open, clearance, key_files)?;
 
         let files = self.files.shares_and_documents(written);
         let before = self.chain.current();
@@ -422,10 +423,10 @@ impl GuidedReshare {
         (self.back_up)();
 
         // The commit stands, so an untidy directory is only a warning.
-        if let Err(error) = inbox::used_by(transcript).and_then(|used| files.archive(&used)) {
+        if let Err(error) = received::used_by(transcript).and_then(|used| files.archive(&used)) {
             print_diagnostic("warning: ", &error_chain(&error));
         }
-        files.remove_request()
+        directory::remove_request(&files.request)
     }
 
     fn cancel(&self) -> Result {
@@ -456,8 +457,8 @@ impl GuidedReshare {
         }
 
         let has_dealt = was_open || self.files.request.exists();
-        let request = self.files.read_request().ok().flatten();
-        self.files.remove_request()?;
+        let request = directory::read_request(&self.files.request).ok().flatten();
+        directory::remove_request(&self.files.request)?;
         let plan = self.files.set_plan_aside()?;
         if !was_open && !was_agreed && plan.is_none() {
             return Err(

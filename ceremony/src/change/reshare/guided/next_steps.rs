@@ -3,23 +3,24 @@
 use base::plural::pluralise;
 use base::{Error, Result};
 use cli_support::output::{self, AwaitedParty, is_json, print_json};
-use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
+use cli_support::terminal_io::{print_line, print_wrapped};
+use holder::RequestToHolder;
 use holder::keys::sharefile::file_name_mark;
 use holder::plan_approval::{PLAN_FINGERPRINT, summary};
 use operator_protocol::approval::TooFewApprovals;
-use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::operator::AcceptedShare;
 use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::temporary_holder;
-use quorum::{Manifest, SetKind};
+use quorum::Manifest;
 use serde_json::json;
 
 use super::completed::CompletedPlan;
 use super::workspace::ReshareFiles;
 use super::{GuidedReshare, OpenReshare};
-use crate::change::progress_display::has_answered;
-use crate::change::reshare::attendance::has_confirmed;
+use crate::answers::{AwaitedHolder, has_answered};
+use crate::change::reshare::attendance::{awaited_confirmations, awaited_consents};
+use crate::change::reshare::command::ReshareHolderArgs;
 use crate::cli::plan_file::print_notices;
 use crate::terminal::screens;
 
@@ -52,17 +53,14 @@ pub(super) fn print_plan(plan: &CeremonyPlan, current: &Manifest, files: &Reshar
 }
 
 /// A further sentence that tells holders how to recognise the shares of a request that has ended without a commit.
-pub(super) fn void_share_marks(request: &ManifestChangeRequest) -> String {
+pub(super) fn void_share_marks(request: &RequestToHolder) -> String {
+    let Some(request) = request.change() else {
+        return String::new();
+    };
     let sets = request.proposal.proposal.manifest.sets();
     let dealt = sets.filter(|(_, set)| request.chain.find_set(&set.set_id()).is_none());
     let marks = Vec::from_iter(dealt.map(|(_, set)| file_name_mark(set.set_id())));
     format!(" Such a share has {} in its file name.", marks.join(" or "))
-}
-
-pub(super) fn print_not_counted(lines: &[String]) {
-    for line in lines {
-        print_diagnostic("not counted: ", line);
-    }
 }
 
 /// Says what the approvers have to do. Returns the error that ends this run.
@@ -121,93 +119,36 @@ pub(super) fn wait_for_approvers(
     ))
 }
 
-/// The holders whom an open reshare still waits for.
-struct MissingHolders<'a> {
-    consents_needed: usize,
-    /// The current holders who have not consented. Empty if enough have.
-    may_consent: Vec<&'a str>,
-    /// The new holders who have not confirmed their shares, and are not excused.
-    unconfirmed: Vec<&'a str>,
-}
-
-impl<'a> MissingHolders<'a> {
-    fn new(open: &'a OpenReshare) -> Self {
-        let progress = &open.progress;
-        let current = &open.request.chain.current().unlock;
-        let m = usize::from(current.threshold().m());
-        let consents_needed = m.saturating_sub(progress.consented.len());
-
-        let mut may_consent = Vec::new();
-        for holder in current.roster() {
-            if consents_needed > 0 && !has_answered(&progress.consented, holder) {
-                may_consent.push(holder.name.as_str());
-            }
-        }
-
-        // Waivers excuse nobody while fewer than the new M have confirmed.
-        let new_m = open
-            .request
-            .proposal
-            .proposal
-            .manifest
-            .unlock
-            .threshold()
-            .m();
-        let waivers_count = progress.confirmed.len() >= usize::from(new_m);
-
-        let mut unconfirmed = Vec::new();
-        for (kind, holder, _) in open.request.encrypted_shares() {
-            let name = holder.name.as_str();
-            let waivers = progress
-                .waivers
-                .iter()
-                .filter(|waiver| waiver.holder == name);
-            let is_excused = kind == SetKind::Unlock && waivers_count && waivers.count() >= m;
-            if !is_excused && !has_confirmed(progress, kind, name) && !unconfirmed.contains(&name) {
-                unconfirmed.push(name);
-            }
-        }
-
-        Self {
-            consents_needed,
-            may_consent,
-            unconfirmed,
-        }
-    }
-
-    fn names(&self) -> Vec<&'a str> {
-        let mut names = [self.may_consent.as_slice(), &self.unconfirmed].concat();
-        names.sort_unstable();
-        names.dedup();
-        names
-    }
+/// The new holders who have not confirmed their shares, and whom no signed waivers excuse.
+fn unconfirmed(open: &OpenReshare) -> Vec<AwaitedHolder> {
+    awaited_confirmations(open, &ReshareHolderArgs::default())
 }
 
 pub(super) fn print_missing_holders(open: &OpenReshare) {
-    let missing = MissingHolders::new(open);
     print_line("\nStill needed:");
-    if missing.consents_needed > 0 {
+
+    let may_consent = awaited_consents(open);
+    if !may_consent.is_empty() {
+        let m = open.request.chain.current().unlock.threshold().m();
         let text = format!(
             "{} of {} must consent, with their old share",
-            missing.consents_needed,
-            missing.may_consent.join(", ")
+            usize::from(m) - open.progress.consented.len(),
+            AwaitedHolder::names(&may_consent).join(", ")
         );
         print_wrapped("  - ", &text);
     }
-    if !missing.unconfirmed.is_empty() {
-        print_wrapped(
-            "  - ",
-            &format!(
-                "{} must take their new share",
-                missing.unconfirmed.join(", ")
-            ),
-        );
+
+    let unconfirmed = unconfirmed(open);
+    if !unconfirmed.is_empty() {
+        let names = AwaitedHolder::names(&unconfirmed).join(", ");
+        print_wrapped("  - ", &format!("{names} must take their new share"));
     }
 }
 
 /// Says what the holders have to do. Returns the error that ends this run.
 pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command: &str) -> Error {
-    let missing = MissingHolders::new(open);
+    let may_consent = awaited_consents(open);
+    let unconfirmed = unconfirmed(open);
     let until = open.request.session.session.expires;
     let request = files.request.display();
 
@@ -227,7 +168,7 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
             "They have no share to choose yet. Each holder types the other people's fingerprints, so let everybody \
              read theirs out in one call. Never relay a fingerprint.",
         );
-    } else if missing.consents_needed > 0 {
+    } else if !may_consent.is_empty() {
         print_wrapped(
             "",
             "Whoever consents must hear each newcomer's fingerprint from that person. Never relay a fingerprint.",
@@ -235,7 +176,7 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
     }
 
     for name in &open.progress.one_time_keys {
-        if missing.unconfirmed.contains(&name.as_str()) {
+        if AwaitedHolder::names(&unconfirmed).contains(&name.as_str()) {
             let text = format!(
                 "{name} must answer a second time: {request} now contains their new share, so send it again."
             );
@@ -243,13 +184,17 @@ pub(super) fn wait_for_holders(open: &OpenReshare, files: &ReshareFiles, command
         }
     }
 
+    let missing = [may_consent, unconfirmed].concat();
+    let mut names = AwaitedHolder::names(&missing);
+    names.sort_unstable();
+
     let report = json!({
         "plan": files.plan,
         "request_file": files.request,
         "progress": open.progress,
     });
     let message = "not enough holders have answered";
-    output::waiting(AwaitedParty::Holders, &missing.names(), report, message).remedy_is(format!(
+    output::waiting(AwaitedParty::Holders, &names, report, message).remedy_is(format!(
         "put their answer files into this directory, and run `{command}` again"
     ))
 }

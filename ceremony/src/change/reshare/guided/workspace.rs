@@ -7,17 +7,18 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed};
-use base::files::{self, FileVisibility, low_level};
+use base::files::low_level;
 use base::{Error, Result};
 use cli_support::instance_files::entries;
+use holder::RequestToHolder;
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
+use crate::answers::directory;
 use crate::change::outputs::create_directory;
 use crate::keys::paper;
-use crate::unlock::fetch_request::read_text;
 
 /// Keeps other runs out of the current directory while the returned file is open.
 pub(super) fn lock() -> Result<File> {
@@ -77,47 +78,15 @@ impl ReshareFiles {
         }
     }
 
-    /// Brings the request file up to date. Returns whether it held the request of an earlier session.
-    pub(super) fn write_request(&self, request: &ManifestChangeRequest) -> Result<bool> {
-        let text = request.to_armour(ArmourKind::ReshareRequest);
-        let Some(earlier) = self.read_request()? else {
-            files::create(&self.request, text.as_bytes(), FileVisibility::Public)?;
-            return Ok(false);
-        };
-
-        if earlier.to_armour(ArmourKind::ReshareRequest) != text {
-            files::replace(&self.request, text.as_bytes(), FileVisibility::Public)?;
-        }
-        Ok(earlier.session.session.session != request.session.session.session)
-    }
-
-    pub(super) fn remove_request(&self) -> Result {
-        if self.read_request()?.is_some() {
-            low_level::remove_if_exists(&self.request)
-                .map_err(|error| file_error("remove", &self.request, &error))?;
-        }
-        Ok(())
-    }
-
-    /// `None` if there is no such file. Refuses a file that is not a request, because somebody else wrote it.
-    pub(super) fn read_request(&self) -> Result<Option<ManifestChangeRequest>> {
-        if !self.request.exists() {
-            return Ok(None);
-        }
-
-        match ManifestChangeRequest::from_armour(
-            ArmourKind::ReshareRequest,
-            &read_text(&self.request)?,
-        ) {
-            Ok(request) => Ok(Some(request)),
-            Err(_) => {
-                let message = format!(
-                    "{} exists, but is not a reshare's request",
-                    self.request.display()
-                );
-                Err(conflict(message).remedy_is("rename that file, and run the same command again"))
-            }
-        }
+    /// Brings the request file up to date. Returns the request that it held, if that was of an earlier session.
+    pub(super) fn write_request(
+        &self,
+        request: &ManifestChangeRequest,
+    ) -> Result<Option<RequestToHolder>> {
+        directory::write_request(
+            &self.request,
+            &request.to_armour(ArmourKind::ReshareRequest),
+        )
     }
 
     /// Renames the plan, so that no later run or holder's tool takes it. Returns its new name, if there was a plan.

@@ -1,0 +1,109 @@
+//! Saves a holder's new share where that holder's key was read.
+//!
+//! A ceremony writes new shares into its directory on the D-TA's machine, and may then destroy what opened the old ones.
+//! If the shares were only there, losing that machine would lose the D-TA. So no holder confirms a share before their own
+//! medium has it.
+
+use std::path::{Path, PathBuf};
+
+use base::error::{error_chain, failed};
+use base::files::low_level::parent_directory;
+use base::files::{self, DraftFile, FileError};
+use base::{Error, Result};
+use cli_support::terminal_io::{self, RequiredInput};
+
+use super::{HolderTurn, PrompterError, prompts};
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{MAX_FILE_LEN, ShareFileName};
+
+const FOLDER: RequiredInput = RequiredInput {
+    what: "a folder for the new share",
+    remedy: "put the key file on a medium that the holder keeps and that can be written to, and pass it from there. Or \
+             let the holder answer elsewhere, with `dta answer --dir`",
+};
+
+/// Copies the first copy of each share among `files` into the folder of the holder's key file. Further copies are meant
+/// for other places, and the holder takes a printout along. Each file that this creates is added to `saved`.
+///
+/// If the folder cannot take it, a holder at the terminal names another, and a script fails.
+pub(crate) fn save_beside_key(
+    key: &HolderSecrets,
+    files: &[PathBuf],
+    turn: HolderTurn,
+    saved: &mut Vec<PathBuf>,
+) -> Result {
+    // A throw-away key exists only in memory.
+    let Some(key_file) = key.file() else {
+        return Ok(());
+    };
+
+    for file in files.iter().filter(|file| is_first_copy(file)) {
+        let mut outcome = folder_of(key_file).and_then(|folder| copy_into(&folder, file, saved));
+        while let Err(error) = outcome {
+            let error = error.context(format!("the new share of {} is not saved yet", key.name()));
+            if turn != HolderTurn::AtTerminal {
+                return Err(error.remedy_is(FOLDER.remedy));
+            }
+
+            terminal_io::print_error(
+                &error_chain(&error),
+                Some("make your medium writable, or plug in another one that you will keep"),
+            );
+            outcome = copy_into(&ask_for_folder()?, file, saved);
+        }
+    }
+    Ok(())
+}
+
+fn is_first_copy(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.parse().is_ok_and(|name: ShareFileName| name.copy == 1)
+}
+
+/// The folder that really has the key file. A link to it may be on the machine.
+fn folder_of(key_file: &Path) -> Result<PathBuf> {
+    let real = match key_file.is_symlink() {
+        true => key_file.canonicalize().ok(),
+        false => Some(key_file.to_owned()),
+    };
+    match real.filter(|real| real.is_file()) {
+        Some(real) => Ok(parent_directory(&real).to_owned()),
+        None => Err(failed(format!(
+            "the key was read from {}, which is no file on a medium",
+            key_file.display()
+        ))),
+    }
+}
+
+fn ask_for_folder() -> Result<PathBuf, PrompterError> {
+    loop {
+        let typed = prompts::ask_file("Folder on your own medium: ", &[], FOLDER)?;
+        if !typed.is_empty() {
+            return Ok(typed.into());
+        }
+    }
+}
+
+/// `file` has been decrypted and compared already, so equal bytes prove the copy without another PIN or touch.
+fn copy_into(folder: &Path, file: &Path, saved: &mut Vec<PathBuf>) -> Result {
+    let contents = files::read(file, MAX_FILE_LEN)?;
+    let copy = folder.join(file.file_name().unwrap_or_default());
+
+    // Root may lead the ceremony, and the holder must be able to read the file.
+    let is_new = files::ensure_absent(&copy).is_ok();
+    if is_new {
+        DraftFile::for_directory_owner(&copy, &contents)?.create()?;
+        saved.push(copy.clone());
+    }
+
+    // Read from the medium, not from the page cache.
+    files::drop_page_cache(&copy);
+    match files::read(&copy, MAX_FILE_LEN)? == contents {
+        true => Ok(()),
+        false if is_new => Err(failed(format!(
+            "{} does not read back as it was written",
+            copy.display()
+        ))),
+        false => Err(Error::from(FileError::Exists(copy))),
+    }
+}
