@@ -76,6 +76,7 @@ impl HolderChangeArgs {
     ) -> Result<String> {
         let current = chain.current();
         let unlock = self.unlock_set(current)?;
+        self.ensure_spare_holder(&unlock, current)?;
         let domain = read_public_files(&self.domain)?;
         let approvers = read_public_files(&self.approvers)?;
 
@@ -123,6 +124,26 @@ impl HolderChangeArgs {
                 .remedy_is("give each role to a different person, or write the plan by hand with `dta ceremony plan`")
         })?;
         Ok(text)
+    }
+
+    /// Refuses to use up the last spare holder of a D-TA without a recovery quorum, unless `--m` asks for that.
+    fn ensure_spare_holder(&self, new: &NewUnlockSet, current: &Manifest) -> Result {
+        let before = current.unlock.threshold();
+        let m = new.m;
+        let loses_last_spare =
+            before.m() < before.n() && usize::from(m) == new.staying.len() + new.joining.len();
+        let can_recover = current.domain.is_some() || self.domain_m.is_some();
+        if !loses_last_spare || can_recover || self.m.is_some() {
+            return Ok(());
+        }
+
+        Err(usage(format!(
+            "the D-TA would need {m} of {m} holders and has no recovery quorum, so one lost share or passphrase would \
+             lose every master secret"
+        ))
+        .remedy_is(format!(
+            "name another holder with --add, or a recovery quorum with --domain-pub. To accept that risk, pass --m {m}"
+        )))
     }
 
     /// Whether `plan` makes the change that these flags ask of the manifest `before`.
