@@ -274,7 +274,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     let shown = add(&[&xena, &yves], plan, transcript).ok();
     let keyid = lift.key.verifying_key().keyid();
     assert!(
-        shown.contains(&format!("signing key {keyid} ed25519\n    lift\n")),
+        shown.contains(&format!("added signing key {keyid} (lift)\n")),
         "{shown}"
     );
     let entries = dta.audit_entries();

@@ -12,19 +12,32 @@ fn a_holder_who_missed_a_restore_is_told_of_its_new_log_once() {
     let page = &mut NativePageDriver::default();
 
     // Holder 1 sees a log that is longer than the new one will get.
-    for _ in 0..6 {
-        dta.unlock(&[1]);
-        dta.wait_for_checkpoint();
+    for _ in 0..4 {
+        dta.unlock(&[2]);
         dta.operator("lock").ok();
     }
+    dta.unlock(&[2]);
+    dta.wait_for_checkpoint();
+    dta.operator("lock").ok();
     dta.unlock(&[1]);
     backup(&dta, "one.backup").ok();
     lose_the_disk(&mut dta);
     restore(&dta, "one.backup", "--log-is-lost").ok();
     dta.start_authority();
-    let first = std::fs::read_to_string(ask_to_unlock(&dta)).unwrap();
+    let open =
+        "dta session open --take-over-hsm; dta session request --out first.txt; cat first.txt";
+    let first = dta.sh(open).ok();
     assert_contains(first, "to unlock it after a restore from a backup.");
-    dta.unlock(&[2]);
+    // Holder 2 is a script, which is told to forget the old log.
+    let key = dta.holder_key(2);
+    let id = dta.authority_id();
+    dta.sh(&format!(
+        "dta holder forget-log --holder-key {key:?} --authority {id}"
+    ))
+    .ok();
+    dta.sh("dta answer first.txt --purpose unlock --share $SHARE2 $KEY2 --out second.txt")
+        .ok();
+    assert_unlocks(&dta, &dta.path("second.txt"));
 
     dta.operator("lock").ok();
     ask_to_unlock(&dta);
