@@ -10,7 +10,6 @@ use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::output;
 use encoding_rs::Encoding;
 use login::email::PhoneNumber;
-use login::lineage::DeviceLineage;
 use login::roster::UserRoster;
 use login::users::UserUpdate;
 use login::{DeviceState, HOUR, Seconds, find_devices, find_lost_devices, roster};
@@ -139,7 +138,7 @@ enum UserSubcommand {
     },
     /// Revoke lost devices permanently, here and at every D-TA.
     ///
-    /// Also revokes what each has become by a change of PIN, and every device that was added from it.
+    /// Also revokes every device that was added from one of them, or from an ended device that it came from.
     #[command(after_help = "Example: dta user revoke alice 3fa9c2d1")]
     Revoke {
         /// The user's name.
@@ -420,17 +419,15 @@ fn revoke_lost(
         &LoginOperatorRequest::Show(name.clone()),
     )?;
     // The verifier refuses a name that matches no device.
-    let named = find_lost_devices(&before.user, &before.devices, &devices).unwrap_or_default();
+    let named = find_lost_devices(&before.user, &before.devices, &before.ending_with, &devices)
+        .unwrap_or_default();
 
     // Naming a lost device is consent to end its line, or a script would leave a thief in. A person can still keep some.
     if is_interactive()
         && let Ok(kept) = find_devices(&before.user, &before.devices, &keep)
     {
-        let lineage = DeviceLineage::new(&before.devices);
-        let lines = named
-            .iter()
-            .flat_map(|lost| lineage.ending_with(*lost, None));
-        let ending: HashSet<_> = lines.map(|one| one.identity).collect();
+        let lines = named.iter().filter_map(|lost| before.ending_with.get(lost));
+        let ending: HashSet<_> = lines.flatten().collect();
         let others = Vec::from_iter(before.devices.iter().filter(|one| {
             ending.contains(&one.identity)
                 && !named.contains(&one.identity)

@@ -124,6 +124,18 @@ impl ConsoleAction {
         }
     }
 
+    /// The name of the user whom the action invites.
+    pub(crate) fn invitee(&self) -> Option<&str> {
+        match self {
+            Self::Add { user, .. } => Some(&user.name),
+            Self::Change {
+                name,
+                change: HelpDeskChange::Invite { .. },
+            } => Some(name),
+            _ => None,
+        }
+    }
+
     pub(crate) fn asks_for_email(&self) -> bool {
         matches!(
             self,

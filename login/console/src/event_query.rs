@@ -55,7 +55,7 @@ pub(crate) fn client_id(apps: &BTreeMap<String, String>, typed: &str) -> base::R
     let wanted = typed.to_lowercase();
     let named = apps
         .iter()
-        .filter(|(_, name)| name.to_lowercase() == wanted);
+        .filter(|(id, name)| id.to_lowercase() == wanted || name.to_lowercase() == wanted);
     let ids = Vec::from_iter(named.map(|(id, _)| id.as_str()));
     match ids[..] {
         _ if apps.contains_key(typed) => Ok(typed.to_owned()),
@@ -94,6 +94,7 @@ mod tests {
         let apps = BTreeMap::from(apps.map(|(id, name)| (id.to_owned(), name.to_owned())));
 
         assert_eq!(client_id(&apps, "store").unwrap(), "shop");
+        assert_eq!(client_id(&apps, "Shop").unwrap(), "shop");
         assert_eq!(
             client_id(&apps, "WIKI").unwrap_err().to_string(),
             "several applications have this name; enter one of their client ids: new, old"

@@ -17,7 +17,6 @@ use base::plural::pluralise;
 use login::api::{DeviceView, SessionKind, SessionView};
 use login::applications::FormParams;
 use login::email::format_time;
-use login::lineage::DeviceLineage;
 use login::name_normalisation::strip_invisible;
 use login::{DailyLoginCounts, DeviceState, LoginEvent, Seconds, SecretText, User};
 use login_server::portal::page_assets::PAGE_ASSETS;
@@ -194,14 +193,26 @@ impl PageContext<'_> {
 
         let state = match (user.is_disabled(), user.is_unlisted()) {
             (false, _) => badge(BadgeColour::Good, "enabled"),
+            (true, false) if user_view.disabled_by_help_desk == Some(true) => {
+                badge(BadgeColour::Notice, "disabled by the help desk")
+            }
             (true, false) => badge(BadgeColour::Notice, "disabled"),
             (true, true) => badge(
                 BadgeColour::Notice,
                 "disabled, because the last import did not list this user",
             ),
         };
+        let invitation = match &user_view.invitation {
+            Some(open) => format!(
+                "open until {}, from {}",
+                format_time(open.expires),
+                open.invited_by.display_name()
+            ),
+            None => "none is open".to_owned(),
+        };
         let facts = facts([
             ("State", state),
+            ("Invitation", html! { (strip_invisible(&invitation)) }),
             (
                 "Name",
                 html! { (strip_invisible(&user.display_name().unwrap_or_default())) },
@@ -217,12 +228,10 @@ impl PageContext<'_> {
             ),
         ]);
 
-        let ended_with_heirs = DeviceLineage::new(devices).ended_with_heirs();
         let row = |device: &DeviceView| {
-            let may_revoke = device.state.is_shown_to_owner()
-                || ended_with_heirs
-                    .iter()
-                    .any(|one| one.identity == device.identity);
+            // A thief may have removed or revoked the device, after adding others.
+            let may_revoke = device.state != DeviceState::Revoked
+                || user_view.ending_with.contains_key(&device.identity);
             let address = format!(
                 "/revoke?name={}&device={}",
                 url_encode(&user.name),
@@ -342,10 +351,14 @@ impl PageContext<'_> {
             |path, fields: Html| self.form(path, html! { (hidden_user_fields(user)) (fields) });
 
         if user.is_disabled() {
-            if !self.is_admin && user_view.disabled_by_help_desk != Some(true) {
+            let is_the_desks = user_view.disabled_by_help_desk == Some(true);
+            if !self.is_admin && !is_the_desks {
                 return html! { p { "Only an administrator or an operator can enable this user." } };
             }
-            return form("/enable", html! { button.main { "Enable" } });
+            return html! {
+                (form("/enable", html! { button.main { "Enable" } }))
+                @if self.is_admin && is_the_desks { (form("/disable", html! { button { "Stop the help desk from enabling" } })) }
+            };
         }
 
         let needs_confirming = user_view
@@ -450,6 +463,12 @@ impl PageContext<'_> {
 
     pub(crate) fn already_done_page(&self) -> BufferedResponse {
         self.page(200, "Already done", html! { p { (ALREADY_DONE) } })
+    }
+
+    /// For a reload of an invitation that no longer works.
+    pub(crate) fn invitation_ended_page(&self, name: &str) -> BufferedResponse {
+        let content = html! { p { "This invitation for " (user_link(name)) " has been used, replaced or cancelled." } };
+        self.page(200, "Invitation", content)
     }
 
     /// For a change whose reply was lost. `result` is the address of the page that shows its effect.

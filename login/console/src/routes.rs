@@ -7,7 +7,7 @@ use base::error::refused;
 use login::administration::{AdminAppRequest, AdminUserRequest};
 use login::applications::FormParams;
 use login::change_receipts::ChangeReceipt;
-use login::help_desk::HelpDeskChange;
+use login::help_desk::{HelpDeskChange, UserDetails};
 use login::imports::ImportChanges;
 use login::settings::HelpDesk;
 use login::{LoginEvent, SecretText};
@@ -77,7 +77,11 @@ impl ConsoleRequest<'_> {
                         filter: Some(filter),
                     };
                     let found: Vec<UserView> = self.send(search).await?;
-                    context.users(field("q"), filter, &found)
+                    let count = HelpDeskRequest::Count {
+                        text: field("q").to_owned(),
+                        only: filter.only,
+                    };
+                    context.users(field("q"), filter, &found, self.send(count).await.ok())
                 }
                 "/user" => {
                     let user_view = self.fetch_user(field("name")).await?;
@@ -144,17 +148,63 @@ impl ConsoleRequest<'_> {
             let id = event_query::client_id(self.context.apps, typed);
             filter.client = Some(id.map_err(ConsoleActionError::Other)?);
         }
-        let request = HelpDeskRequest::Events {
-            name: event_query::non_empty_field(query, "name"),
+        let request = |name| HelpDeskRequest::Events {
+            name,
             most: EVENTS_PER_PAGE as u32 + 1,
             filter: Some(filter.clone()),
         };
 
-        let mut more: Vec<LoginEvent> = self.send(request).await?;
+        // A user name comes first, because somebody else's full name may be the same text.
+        let typed = event_query::non_empty_field(query, "name");
+        let mut more: Vec<LoginEvent> = match (self.send(request(typed.clone())).await, typed) {
+            (Err(ConsoleActionError::Other(error)), Some(typed))
+                if error.exit() == ExitKind::Refused =>
+            {
+                let name = self.user_described_as(&typed).await?;
+                let name = name.ok_or(ConsoleActionError::Other(error))?;
+                self.send(request(Some(name))).await?
+            }
+            (found, _) => found?,
+        };
+
+        if let Some(id) = &filter.client
+            && more.is_empty()
+            && !self.context.apps.contains_key(id)
+        {
+            return Err(ConsoleActionError::Other(refused(format!(
+                "there is no application {id:?}. For one that was removed, enter its exact client id"
+            ))));
+        }
+
         let events = more.split_off(more.len().saturating_sub(EVENTS_PER_PAGE));
         let older =
             event_query::older_page_url(&events, query, &filter).filter(|_| !more.is_empty());
         Ok(EventPage { events, older })
+    }
+
+    /// The name of the user who has this full name or email address.
+    async fn user_described_as(&self, typed: &str) -> Result<Option<String>, ConsoleActionError> {
+        let search = HelpDeskRequest::Search {
+            text: typed.to_owned(),
+            most: USERS_PER_PAGE,
+            filter: None,
+        };
+        let wanted = typed.to_lowercase();
+        let mut names = Vec::new();
+        for found in self.send::<Vec<UserView>>(search).await? {
+            let user = UserDetails::from_user(&found.user);
+            if user.full_name.to_lowercase() == wanted || user.email.to_lowercase() == wanted {
+                names.push(user.name);
+            }
+        }
+
+        if names.len() > 1 {
+            return Err(ConsoleActionError::Other(refused(format!(
+                "several users have this name or address; enter one of their user names: {}",
+                names.join(", ")
+            ))));
+        }
+        Ok(names.pop())
     }
 
     /// User names to suggest in a field. Errors are ignored, since the page works without suggestions.
@@ -219,15 +269,21 @@ impl ConsoleRequest<'_> {
 
     /// Carries out `action`. `form` is what it was read from, and fills the page again after a mistake.
     pub(crate) async fn perform(&self, action: &ConsoleAction, form: &FormParams) -> ActionOutcome {
+        // An earlier attempt may have lost its reply.
+        if let Some(page) = self.receipt_page(action).await {
+            return ActionOutcome::Done(page);
+        }
+
         let outcome = self.attempt(action.clone(), form).await;
         if matches!(outcome, ActionOutcome::Done(_)) {
             return outcome;
         }
 
-        // This attempt may have lost its reply. Or an earlier one has, and this one was refused as a repetition.
-        self.receipt_page(action)
-            .await
-            .map_or(outcome, ActionOutcome::Done)
+        match (self.receipt_page(action).await, outcome) {
+            (None, outcome) => outcome,
+            // A step after the change has failed, such as its email. A receipt replaces only a missing reply.
+            (Some(_), ActionOutcome::Refused(page)) | (Some(page), _) => ActionOutcome::Done(page),
+        }
     }
 
     /// The result of `action`, if the verifier says that it has been carried out.
@@ -372,7 +428,7 @@ impl ConsoleRequest<'_> {
             .error_page_about(status, &pages::reason_for(&error), subject)
     }
 
-    async fn fetch_user(&self, name: &str) -> Result<UserView, ConsoleActionError> {
+    pub(crate) async fn fetch_user(&self, name: &str) -> Result<UserView, ConsoleActionError> {
         self.send(HelpDeskRequest::Show(name.to_owned())).await
     }
 

@@ -13,6 +13,7 @@ use base::sync::lock;
 use login::applications::FormParams;
 use login::change_receipts::CHANGE_ID_LIFETIME;
 use login::help_desk::FRESH_PIN_WINDOW;
+use login::invitations::OpenInvitation;
 use login::{Seconds, SecretText};
 use login_server::verifier::now;
 use server_support::http::{BufferedResponse, see_other};
@@ -62,7 +63,14 @@ pub(crate) struct PendingAction {
 struct CompletedForms {
     ids: HashSet<Hash>,
     /// Only the latest reply is sure to be still true.
-    latest: Option<(Hash, BufferedResponse)>,
+    latest: Option<LatestReply>,
+}
+
+struct LatestReply {
+    form_id: Hash,
+    reply: BufferedResponse,
+    /// The invitation that the reply shows, with its user's name.
+    invitation: Option<(String, OpenInvitation)>,
 }
 
 impl SubmittedForm {
@@ -86,7 +94,7 @@ impl FormHistory {
         let mut completed = self.completed.lock().await;
         if let Some(id) = sent.id.filter(|id| completed.ids.contains(id)) {
             return match &completed.latest {
-                Some((latest, reply)) if *latest == id => reply.clone(),
+                Some(latest) if latest.form_id == id => latest.repeat(request).await,
                 _ => context.already_done_page(),
             };
         }
@@ -124,7 +132,17 @@ impl FormHistory {
         completed
             .ids
             .extend(sent.id.into_iter().chain(wanted.form_id));
-        completed.latest = sent.id.map(|id| (id, reply.clone()));
+        let mut invitation = None;
+        if let Some(name) = action.invitee()
+            && let Ok(invitee) = request.fetch_user(name).await
+        {
+            invitation = invitee.invitation.map(|open| (name.to_owned(), open));
+        }
+        completed.latest = sent.id.map(|form_id| LatestReply {
+            form_id,
+            reply: reply.clone(),
+            invitation,
+        });
         tokio::spawn(Arc::clone(self).forget_reply_later(sent.id));
         reply
     }
@@ -179,7 +197,21 @@ impl FormHistory {
     async fn forget_reply_later(self: Arc<Self>, id: Option<Hash>) {
         tokio::time::sleep(REPLY_RETENTION).await;
         let mut completed = self.completed.lock().await;
-        completed.latest.take_if(|(latest, _)| Some(*latest) == id);
+        completed
+            .latest
+            .take_if(|latest| Some(latest.form_id) == id);
+    }
+}
+
+impl LatestReply {
+    async fn repeat(&self, request: &ConsoleRequest<'_>) -> BufferedResponse {
+        if let Some((name, shown)) = &self.invitation
+            && let Ok(invitee) = request.fetch_user(name).await
+            && invitee.invitation.as_ref() != Some(shown)
+        {
+            return request.context.invitation_ended_page(name);
+        }
+        self.reply.clone()
     }
 }
 

@@ -59,7 +59,7 @@ pub struct DeviceView {
     pub wrong_in_a_row: u32,
     /// A D-TA has not confirmed its revocation yet.
     pub owed: bool,
-    /// The device is revoked here only, because its user's quota of revocations was spent.
+    /// The device is revoked here only, because an earlier release had a quota of revocations.
     #[serde(default)]
     pub withheld: bool,
     /// The D-TAs whose lists block it.
@@ -380,7 +380,9 @@ pub struct AccountView {
     pub device: DeviceId,
     pub devices: Vec<DeviceView>,
     /// For each device, the others that would end with it if it were reported as lost in this session.
-    pub ending_with: BTreeMap<DeviceId, Vec<DeviceId>>,
-    /// For each device that another has added, that one's label.
+    pub ending_with: crate::lineage::DevicesEndingWith,
+    /// For each device, when it was added. A change of its PIN or its key does not count.
+    pub added_at: BTreeMap<DeviceId, Seconds>,
+    /// For each device that another has added then, that one's label.
     pub added_from: BTreeMap<DeviceId, String>,
 }

@@ -128,6 +128,8 @@ pub enum InvitedBy {
         id: UserId,
         name: String,
         channel: InvitationChannel,
+        /// The member's device. Only the database has it, and not for an invitation of release 0.10.0 or earlier.
+        device: Option<DeviceId>,
     },
     Device(DeviceId),
 }
@@ -159,6 +161,26 @@ impl InvitedBy {
         match self {
             Self::Device(device) => Some(*device),
             _ => None,
+        }
+    }
+
+    /// The device on which the invitation was made, whoever's that is.
+    pub(crate) fn parent(&self) -> Option<DeviceId> {
+        match self {
+            Self::Member { device, .. } => *device,
+            other => other.device(),
+        }
+    }
+
+    /// The text in the database. A member's device follows a tab, which no name has. An earlier release takes both for
+    /// a part of the name, and so passes them on from the invitation to the new device.
+    pub(crate) fn to_stored(&self) -> String {
+        match self {
+            Self::Member {
+                device: Some(device),
+                ..
+            } => format!("{self}\t{device}"),
+            _ => self.to_string(),
         }
     }
 
@@ -197,12 +219,17 @@ impl InvitedBy {
             ]
             .into_iter()
             .find_map(|channel| Some((app.strip_suffix(channel.suffix())?, channel)))?;
+            let (name, device) = match name.split_once('\t') {
+                Some((name, device)) => (name, Some(device.parse().ok()?)),
+                None => (name, None),
+            };
             let [app, name] = [app, name].map(str::to_owned);
             Some(Self::Member {
                 app,
                 id,
                 name,
                 channel,
+                device,
             })
         };
         member().unwrap_or_else(|| Self::App(app.to_owned()))
@@ -220,6 +247,7 @@ impl fmt::Display for InvitedBy {
                 id,
                 name,
                 channel,
+                ..
             } => write!(f, "app:{app}{}:{id}:{name}", channel.suffix()),
             Self::Device(device) => device.fmt(f),
         }

@@ -6,7 +6,6 @@ use sql::TransactionAccess;
 use crate::email::EmailMessage;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, OutboxEmailId};
-use crate::lineage::DeviceLineage;
 use crate::records::{CodePurpose, OutboxEmail, User};
 use crate::secrets::MacLabel;
 use crate::{DAY, Error, HOUR, LoginContext, MINUTE, Result, Seconds, SecretText, random};
@@ -174,7 +173,7 @@ impl LoginContext<'_> {
             let Some(device) = all.iter().find(|one| one.identity == device) else {
                 return Ok(None);
             };
-            let is_change = DeviceLineage::new(&all).is_change_of_pin(device);
+            let is_change = device.before_change_of_pin(&all).is_some();
             return Ok(EmailMessage::new_device(
                 &user,
                 device,

@@ -40,8 +40,8 @@ pub(crate) fn unproven_pin_attempts(user: UserId) -> UsageQuota {
     quota("unproven-pin", user, 10, MONTH)
 }
 
-/// Each enrolment is an entry in every D-TA's log, and a permanent row here. An invitation by an operator or the help
-/// desk does not count.
+/// Each enrolment is an entry in every D-TA's log, and a permanent row here. This also limits the revocations that a
+/// user can cause, which a D-TA keeps for good. An invitation by an operator or the help desk does not count.
 pub(crate) fn enrolments(user: UserId) -> UsageQuota {
     quota("enrolment", user, 100, MONTH)
 }
@@ -54,11 +54,6 @@ pub(crate) fn share_fetches(user: UserId) -> UsageQuota {
 /// Requests for permits that were not fetched ahead, also those that fail.
 pub(crate) fn permit_fetches(user: UserId) -> UsageQuota {
     quota("permit", user, 120, HOUR)
-}
-
-/// A D-TA holds only so many revocations, and keeps them for good.
-pub(crate) fn revocations(user: UserId) -> UsageQuota {
-    quota("revocation", user, 10, MONTH)
 }
 
 /// Emails that a visitor of the page asks for. No network can take more than a quarter of the instance's quota.

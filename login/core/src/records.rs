@@ -162,7 +162,7 @@ pub(crate) struct DeviceRecord {
     pub(crate) state: DeviceState,
     /// A D-TA has not confirmed its revocation yet.
     pub(crate) owed: bool,
-    /// The device's revocation was over the user's quota, so the D-TAs were not told.
+    /// The D-TAs were not told of the device's revocation, because release 0.10.0 or earlier had a quota for that.
     pub(crate) withheld: bool,
     /// The D-TAs whose lists of revocations name it.
     pub(crate) listed_by: Vec<String>,
@@ -184,11 +184,25 @@ impl DeviceRecord {
     pub(crate) fn predecessor(&self) -> Option<DeviceId> {
         self.moved.and(self.added_by.device())
     }
+
+    /// Whether the device was invited in the console, from a device that is known.
+    pub(crate) fn has_console_parent(&self) -> bool {
+        matches!(
+            self.added_by,
+            InvitedBy::Member {
+                device: Some(_),
+                ..
+            }
+        )
+    }
 }
 
 /// The devices that were kept although they descend from a revoked one. Each has the [`DeviceRecord::number`] of its
 /// user's newest device at that time.
 pub(crate) type KeptDevices = BTreeMap<DeviceId, i64>;
+
+/// For each device that somebody has decided to keep, the device on which they did, or `None` for an operator.
+pub(crate) type DeviceKeepers = BTreeMap<DeviceId, Option<DeviceId>>;
 
 /// What a single-use code is good for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -417,6 +431,9 @@ pub(crate) struct ConsoleGivenEmail {
     pub(crate) app: String,
     pub(crate) member: UserId,
     pub(crate) member_name: String,
+    /// The device on which the member gave it. Release 0.10.0 and earlier recorded none.
+    #[serde(default)]
+    pub(crate) device: Option<DeviceId>,
     /// The group that let the member into the console.
     pub(crate) group: String,
     /// The member's entry in [`MemberTenures`] for that group.
@@ -448,6 +465,7 @@ impl ConsoleGivenEmail {
             id: self.member,
             name: self.member_name.clone(),
             channel,
+            device: self.device,
         }
     }
 }

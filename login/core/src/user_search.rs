@@ -9,6 +9,14 @@ use crate::name_normalisation::fold_name;
 /// Each word that was typed, in its [`spellings`].
 pub(crate) struct UserSearch(Vec<[String; 2]>);
 
+/// How closely a user matches. The closest comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MatchRank {
+    UserName,
+    WholeWords,
+    PartsOfWords,
+}
+
 impl UserSearch {
     pub(crate) fn new(typed: &str) -> Self {
         let words = typed.split(|c: char| c.is_whitespace() || c == ',');
@@ -20,11 +28,23 @@ impl UserSearch {
         self.0.is_empty()
     }
 
-    /// Whether `text` has every word, in any order.
-    pub(crate) fn matches(&self, text: &str) -> bool {
+    /// `None` unless `text` has every word, in any order. `text` has all the names and the address of the user `name`.
+    pub(crate) fn rank(&self, name: &str, text: &str) -> Option<MatchRank> {
         let own = spellings(text);
-        let is_found = |word: &String| own.iter().any(|own| own.contains(word));
-        self.0.iter().all(|word| word.iter().any(is_found))
+        let has_each_word = |is_in: fn(&str, &str) -> bool| {
+            let is_found = |word: &String| own.iter().any(|own| is_in(own, word));
+            self.0.iter().all(|word| word.iter().any(is_found))
+        };
+
+        if !has_each_word(|text, word| text.contains(word)) {
+            None
+        } else if self.0 == Self::new(name).0 {
+            Some(MatchRank::UserName)
+        } else if has_each_word(|text, word| text.split([' ', ',']).any(|own| own == word)) {
+            Some(MatchRank::WholeWords)
+        } else {
+            Some(MatchRank::PartsOfWords)
+        }
     }
 }
 

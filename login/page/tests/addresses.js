@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { DESK, PIN, member, said, stopClock, user } from './desk.js';
 import { DTA, ISSUER, browser, click, device, dta, enrol, examine, sees } from './stage.js';
@@ -82,6 +82,47 @@ await click(ada, 'Invite by email');
 await sees(ada, 'was sent to hana+una@example.org');
 assert.match(said('user', 'set', 'una', '--email', 'hana+una@example.org'), /confirmed the email address/);
 assert.equal(user('una').provenance.address, undefined);
+
+// The mail server refuses. Only the member who gave the address gets the link instead.
+const ivo = await member('ivo', 'desk');
+await ivo.goto(`${DESK}/add`);
+await ivo.getByLabel('User name').fill('bruno');
+await ivo.getByLabel('Email address').fill('bruno@example.org');
+await ivo.getByLabel('Send the invitation by email').check();
+writeFileSync('mail-is-refused', '');
+await click(ivo, 'Add and invite');
+await sees(ivo, 'The email could not be sent. Pass the invitation on yourself.');
+await ada.goto(`${DESK}/user?name=bruno`);
+await sees(ada, /open until .*, from console ivo/);
+await click(ada, 'Invite by email');
+await sees(ada, 'the email could not be sent, and earlier invitations no longer work');
+await ada.reload();
+await sees(ada, 'the email could not be sent');
+await click(ada, 'See how it is now');
+await sees(ada, 'none is open');
+rmSync('mail-is-refused');
+await ivo.reload();
+await sees(ivo, 'has been used, replaced or cancelled');
+
+// A promotion cancels the help desk's invitation, and says so.
+await ivo.goto(`${DESK}/user?name=bruno`);
+await click(ivo, 'Invite with a QR code');
+await sees(ivo, 'Show this only to');
+await ada.getByRole('combobox', { name: 'Group' }).fill('desk');
+await click(ada, 'Add to the group');
+await click(ada, 'Apply the change');
+await sees(ada, 'this has cancelled the invitation of bruno');
+dta('user', 'remove', 'bruno');
+
+// Ada makes the help desk's "Disable" final.
+dta('user', 'add', 'lea', '--no-mail');
+await ivo.goto(`${DESK}/user?name=lea`);
+await click(ivo, 'Disable');
+await sees(ivo, 'disabled by the help desk');
+await ada.goto(`${DESK}/user?name=lea`);
+await Promise.all([ada.waitForEvent('load'), click(ada, 'Stop the help desk from enabling')]);
+await ivo.reload();
+await sees(ivo, 'Only an administrator or an operator can enable this user');
 
 await ada.goto(`${DESK}/user?name=neo`);
 await click(ada, 'End all sessions');

@@ -143,6 +143,7 @@ await click(ada, 'See how it is now');
 await sees(ada, 'Failed calls');
 await ada.getByLabel('Allowed groups').fill('staff');
 await click(ada, 'Save');
+await sees(ada, 'The settings were saved.');
 await click(ada, 'Generate a new secret');
 await click(ada, 'Replace the secret');
 await sees(ada, 'shown only now');

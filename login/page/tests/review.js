@@ -28,6 +28,7 @@ assert.deepEqual(
   ['Laptop', 'Tablet'],
 );
 assert.ok(!isDegraded());
+assert.equal(await hana.getByRole('link', { name: /^Revoke: “Phone”/ }).count(), 0);
 
 for (const label of ['One', 'Two', 'Three']) await addDevice(tablet, label);
 const { identity } = user('kim').devices.find(({ label }) => label === 'Tablet');

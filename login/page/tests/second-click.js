@@ -150,6 +150,22 @@ await examineAtBothSizes('console-events-by-words', 'ada changed the application
 assert.match(await ada.innerText('tbody'), /^[^\t]*\t[^\t]*\tada, in the console\s*$/);
 await ada.goto(`${DESK}/events?name=neon`);
 await sees(ada, 'A user was removed.');
+await ada.goto(`${DESK}/events?app=Wiki`);
+await sees(ada, 'there is no application "Wiki"');
+await ada.goto(`${DESK}/events?app=wiki`);
+await sees(ada, 'ada removed the application wiki.');
+
+// A new full name leaves no part of the old one, and the events can be found by it.
+dta('user', 'set', 'kim', '--full-name', '', '--given-name', 'Kim', '--family-name', 'Ek');
+await ada.goto(`${DESK}/describe?name=kim`);
+await ada.getByLabel('Full name').fill('Kim Ekberg');
+await click(ada, 'Save');
+await sees(ada, 'Family name: “Ek” was removed.');
+assert.deepEqual([user('kim').given_name, user('kim').family_name], ['Kim', null]);
+for (const name of ['kim ekberg', 'KIM@example.com']) {
+  await ada.goto(`${DESK}/events?${new URLSearchParams({ name })}`);
+  await sees(ada, 'kim was changed.');
+}
 
 // One line of a box is one value.
 for (const [name, value, refusal] of [
@@ -179,7 +195,16 @@ await ada.waitForURL(/q=muller/);
 await examineAtBothSizes('console-group-search', 'Jörg Müller');
 assert.deepEqual(await ada.locator('tbody a').allInnerTexts(), ['u1007']);
 
+// The closest match of a search comes first.
+dta('user', 'rename', 'u1249', 'z');
+dta('user', 'set', 'u1000', '--full-name', 'Zoe');
+dta('user', 'set', 'u1001', '--full-name', 'Jay Z');
+await ada.goto(`${DESK}/users?q=z`);
+await sees(ada, 'Found 3 users.');
+assert.deepEqual(await ada.locator('tbody a').allInnerTexts(), ['z', 'u1001', 'u1000']);
+
 await ada.goto(`${DESK}/users?only=no-device`);
+await sees(ada, 'Found 250 users.');
 await click(ada, 'Remind them all by email');
 await examineAtBothSizes('console-reminders', 'Reminders queued: 0.');
 assert.match(await ada.innerText('tbody'), /invitation is still valid\s+250/);

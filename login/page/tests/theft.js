@@ -44,10 +44,18 @@ await click(next, 'Replace');
 await sees(next, 'You are signed in');
 assert.deepEqual(working('ada'), ['Own', 'Next']);
 
+// The device that has just issued the code is not taken for lost.
+const spare = await beginAdding(next, 'Spare', PHONE);
+await click(spare, 'Replace: Next');
+assert.ok(!(await spare.getByLabel('The old device is lost or stolen').isChecked()));
+await click(spare, 'Replace');
+await sees(spare, 'You are signed in');
+assert.deepEqual(working('ada'), ['Own', 'Spare']);
+
 // The device in hand is not taken for lost, and its removal ends with a word.
-await click(next, 'Remove: Next');
-assert.ok(!(await next.getByLabel('It is lost or stolen').isChecked()));
-await confirm(next, 'signed out at once', 'This device is removed');
+await click(spare, 'Remove: Spare');
+assert.ok(!(await spare.getByLabel('It is lost or stolen').isChecked()));
+await confirm(spare, 'signed out at once', 'This device is removed');
 
 // A locked device that is set up again keeps its name, and replaces itself.
 await own.context().clearCookies();

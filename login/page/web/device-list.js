@@ -9,6 +9,7 @@ import { button, h, p, t, tick, when } from './view.js';
  * @property {string} device The device that is signed in.
  * @property {Device[]} devices
  * @property {Record<string, string[]>} ending_with
+ * @property {Record<string, number>} [added_at] A verifier of 0.10.0 does not send this.
  * @property {Record<string, string>} added_from
  */
 
@@ -38,11 +39,12 @@ export function deviceRow(account, device, ...actions) {
  * The questions before a removal, and the purpose that their answers make. The verifier works out what ends with a lost
  * device, so the purpose names only what stays: a device that was added since this list was loaded ends too.
  * @param {Account} account @param {Device} device @param {string} question Whether the device is lost.
+ * @param {string} [atHand] Another device that the person is known to have.
  * @returns {{ questions: Node[], purpose: () => Purpose }}
  */
-export function removalChoices(account, device, question) {
+export function removalChoices(account, device, question, atHand) {
   const checkbox = (/** @type {boolean} */ checked) => Object.assign(h('input', { type: 'checkbox' }), { checked });
-  const lost = checkbox(device.identity !== account.device);
+  const lost = checkbox(![account.device, atHand].includes(device.identity));
   const others = account.devices
     .filter(({ identity }) => account.ending_with[device.identity].includes(identity))
     .map((other) => ({ other, box: checkbox(true) }));
@@ -63,7 +65,7 @@ export function removalChoices(account, device, question) {
 }
 
 /** @param {Account} account @param {Device} device */
-function origin({ added_from }, { identity, enrolled_at }) {
-  const [label, time] = [added_from[identity], when(enrolled_at)];
+function origin({ added_at, added_from }, { identity, enrolled_at }) {
+  const [label, time] = [added_from[identity], when(added_at?.[identity] ?? enrolled_at)];
   return label === undefined ? t('account.added', { time }) : t('account.added-from', { time, label });
 }

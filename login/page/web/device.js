@@ -20,7 +20,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {'enrolment' | 'change'} Unfinished After a `change`, the person still knows the PIN of `previous`.
- * @typedef {{ identity: string, user: string, label: string, state: string, needs_review?: boolean, enrolled_at: number, last_login: number }} Device
+ * @typedef {{ identity: string, user: string, label: string, state: string, added_by: string, needs_review?: boolean, enrolled_at: number, last_login: number }} Device
  * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, no_shares?: boolean }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, keep?: string[], device?: string, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], changed_pins?: string[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted

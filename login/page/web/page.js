@@ -746,7 +746,8 @@ async function enrolled(local, pin, accepted, hasReplaced) {
   if (!mine || !others.length || hasReplaced) return proceed();
 
   const confirm = (/** @type {Device} */ old) => {
-    const { questions, purpose } = removalChoices(mine, old, t('replace.lost'));
+    const issuer = mine.devices.find(({ identity }) => identity === local.identity)?.added_by;
+    const { questions, purpose } = removalChoices(mine, old, t('replace.lost'), issuer);
     const replace = () => logIn(local, pin, purpose()).then(proceed);
     show(
       t('remove.title', { label: old.label }),

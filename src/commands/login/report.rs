@@ -63,6 +63,9 @@ pub(crate) fn print_changes(before: &UserView, after: &UserView) {
     changes
         .iter()
         .for_each(|change| eprintln!("changed {change}"));
+    if before.invitation.is_some() && after.invitation.is_none() {
+        eprintln!("cancelled the invitation of {}", new.name);
+    }
     for group in old.groups.iter().filter(|group| !new.is_in(group)) {
         eprintln!("{} is no longer in the group {group}", new.name);
     }
@@ -122,7 +125,7 @@ pub(crate) fn print_user(
         }
         if device.withheld {
             println!(
-                "          revoked only here (user's quota exceeded); `dta user revoke` tells the D-TAs"
+                "          revoked only here, by an earlier release; `dta user revoke` tells the D-TAs"
             );
         }
         for dta in &device.listed_by {
@@ -140,7 +143,7 @@ pub(crate) fn print_user(
 pub(crate) fn print_line_of_lost(heading: &str, others: &[&DeviceView]) {
     if !others.is_empty() {
         eprintln!(
-            "{heading} {} that came from a lost one:",
+            "{heading} {} that a thief may have added:",
             pluralise(others.len(), "device")
         );
     }

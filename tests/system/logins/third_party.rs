@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::rotation;
 use crate::common::login_instance::{ETC, LoginInstance};
+use crate::common::login_machine::LoginMachine;
 use crate::common::process::wait_for;
 use crate::common::process::{CommandOutput, ServerProcess, chromium, dta, free_port};
 
@@ -80,9 +81,22 @@ fn however_a_person_uses_a_browser_that_ends_the_last_persons_sessions_there() {
     in_a_browser(&LoginInstance::start(), "shared-browser");
 }
 
+/// The portal and the operator use the first verifier, and the console the second.
 #[test]
-fn the_console_ends_a_stolen_device_and_lists_those_that_need_review() {
-    at_the_console("review", |_| String::new());
+fn a_console_at_a_second_verifier_on_postgres_ends_a_stolen_device_and_lists_those_that_need_review()
+ {
+    let instance = LoginInstance::prepare("https").with_postgres(true);
+    instance.configure(
+        "verifier",
+        "help_desk = { group = 'desk', admin_group = 'root' }",
+    );
+    let instance = instance.running();
+    let second = LoginMachine::join(&instance, "two");
+    let config = login_server::verifier::Config::read(&instance.path(&second.config("verifier")));
+
+    let mut story = story(&instance, "review");
+    story.env("RELAY", config.unwrap().console_socket());
+    CommandOutput::from(story.output().unwrap()).ok();
 }
 
 #[test]
@@ -257,10 +271,8 @@ fn saving_any_form_of_the_console_unchanged_changes_nothing() {
 #[test]
 fn what_came_through_the_help_desk_is_shown_before_a_promotion_and_ends_with_its_member() {
     at_the_console("addresses", |instance| {
-        format!(
-            "mail_command = ['tee', '-a', {:?}]",
-            instance.path("mailbox")
-        )
+        instance.write("sendmail", "[ ! -e mail-is-refused ] && cat >>mailbox");
+        "mail_command = ['sh', 'sendmail']".to_owned()
     });
 }
 

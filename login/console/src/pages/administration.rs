@@ -20,6 +20,9 @@ use super::{
 };
 use crate::app_fields;
 
+pub(super) const APP_REMOVAL_EXPLANATION: &str = "The application gets no logout notification, so whoever is signed in there \
+    stays signed in. To have them signed out, first set its “Allowed groups” to a group without members.";
+
 pub(crate) fn app_url(id: &str) -> String {
     format!("/app?id={}", url_encode(id))
 }
@@ -98,6 +101,7 @@ impl PageContext<'_> {
         let content = html! {
             p {
                 "The user keeps their devices and their " code { "sub" } ". Applications treat the email address as verified. "
+                "A given or family name that is not a part of the new full name is deleted. "
                 "If users are imported, update the imported list too, or the next import will undo this change. If \
                  the list has no ids, a renamed user is treated as having left."
             }
@@ -180,6 +184,7 @@ impl PageContext<'_> {
         shown: &AppDetails,
         existing: &FormSuggestions,
         is_the_console: bool,
+        was_saved: bool,
     ) -> BufferedResponse {
         let app = &shown.app;
         let id = url_encode(&shown.app.id);
@@ -189,6 +194,7 @@ impl PageContext<'_> {
         };
 
         let content = html! {
+            @if was_saved { p role="status" { (badge(BadgeColour::Good, "The settings were saved.")) } }
             (facts([("Client id", html! { (app.id) }), ("Kind", html! { (kind) })]))
             (warning_list(&shown.warnings))
             @if is_the_console {
@@ -249,6 +255,7 @@ impl PageContext<'_> {
         let fields = html! { (hidden_app_fields(shown)) button.main { "Remove permanently" } };
         let content = html! {
             p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens are revoked." }
+            p { (APP_REMOVAL_EXPLANATION) }
             (self.form("/app/remove", fields))
         };
         self.page(200, &format!("Remove {}?", app.title()), content)

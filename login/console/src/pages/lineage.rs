@@ -1,8 +1,7 @@
-//! What the console shows of the devices that were added from a lost one.
+//! What the console shows of the devices in the line of a lost one.
 
 use login::api::DeviceView;
 use login::email::format_time;
-use login::lineage::DeviceLineage;
 use login_server::verifier::operator::UserView;
 use maud::{Html, html};
 use server_support::http::BufferedResponse;
@@ -17,16 +16,18 @@ pub(crate) const TO_REVIEW_PATH: &str = "/to-review";
 impl PageContext<'_> {
     /// The part of the revocation's form that lists what ends with `lost`, and offers to keep each.
     pub(super) fn line_of(&self, user_view: &UserView, lost: &DeviceView) -> Html {
-        let others = DeviceLineage::new(&user_view.devices).ending_with(lost.identity, None);
+        let line = user_view.ending_with.get(&lost.identity);
+        let is_in_line = |one: &&DeviceView| line.is_some_and(|line| line.contains(&one.identity));
         html! {
-            @if !others.is_empty() {
+            @if line.is_some() {
                 p {
-                    "If it is lost or stolen, these devices are revoked too, because they were added from it. "
+                    "If it is lost or stolen, these devices are revoked too. Each goes back to it, or to a device that "
+                    "has ended and that it came from. A thief may have ended that one to hide it. "
                     "Keep one only if its owner has it."
                     @if user_view.user.name == self.name { " The device that you are using stays." }
                 }
             }
-            @for device in others {
+            @for device in user_view.devices.iter().filter(is_in_line) {
                 label.tick {
                     input type="checkbox" name={ "keep-" (device.identity.to_string()) } value=(device.identity.to_string());
                     span { "Keep “" (device.label) "”" small { (origin(device, user_view)) } }
@@ -49,7 +50,7 @@ impl PageContext<'_> {
         };
         html! {
             @if device.needs_review {
-                div { (badge(BadgeColour::Notice, "Added from a revoked device. Revoke it unless its owner has it.")) }
+                div { (badge(BadgeColour::Notice, "Goes back to a revoked device. Revoke it unless its owner has it.")) }
                 @if may_keep { (self.form("/keep", fields)) }
             }
         }
@@ -69,7 +70,7 @@ impl PageContext<'_> {
 
         let content = html! {
             p {
-                "These devices were added from one that is now revoked, so they may be an attacker's. "
+                "These devices were added or invited from one that is now revoked, so they may be an attacker's. "
                 "Ask each owner, and then keep or revoke the device on the user's page."
             }
             (table("Devices", &["User", "Device", "Origin"], rows.into_iter(), "No device needs review."))

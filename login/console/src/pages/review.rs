@@ -16,6 +16,7 @@ use maud::{Html, html};
 use serde_json::{Value, json};
 use server_support::http::BufferedResponse;
 
+use super::administration::APP_REMOVAL_EXPLANATION;
 use super::privileges::app_privileges;
 use super::users::REMINDER_EXPLANATION;
 use super::{
@@ -156,9 +157,9 @@ pub(crate) fn for_help_desk_change(user_view: &UserView, change: &HelpDeskChange
         HelpDeskChange::Revoke { device, lost, keep } => {
             let line = match (lost, keep.is_empty()) {
                 (false, _) => "",
-                (true, true) => " The devices that were added from it end too.",
+                (true, true) => " The devices that a thief may have added end too.",
                 (true, false) => {
-                    " The devices that were added from it end too, except those that you have kept."
+                    " The devices that a thief may have added end too, except those that you have kept."
                 }
             };
             format!(
@@ -272,7 +273,7 @@ pub(crate) fn for_remove_app(shown: &AppDetails) -> ActionReview {
     let sentence = format!("Remove the application {} permanently.", shown.app.id);
     ActionReview {
         version: Some(shown.version.clone()),
-        ..ActionReview::new(sentence, html! {})
+        ..ActionReview::new(sentence, html! { p { (APP_REMOVAL_EXPLANATION) } })
     }
 }
 

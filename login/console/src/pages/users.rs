@@ -1,5 +1,6 @@
 //! The list of users, with its filters and its pages, and the reminder for those who have not enrolled.
 
+use base::plural::pluralise;
 use login::administration::ReminderOutcome;
 use login::applications::FormParams;
 use login::help_desk::UserDetails;
@@ -53,6 +54,7 @@ impl PageContext<'_> {
         text: &str,
         filter: UserFilter,
         found: &[UserView],
+        total: Option<u32>,
     ) -> BufferedResponse {
         let (shown, more) = found.split_at(found.len().min(USERS_PER_PAGE as usize));
         let if_empty = if filter == UserFilter::default() {
@@ -78,6 +80,9 @@ impl PageContext<'_> {
 
         let content = html! {
             (search(text, choice))
+            @if let Some(total) = total.filter(|_| !shown.is_empty()) {
+                p { "Found " (pluralise(total, "user")) "." }
+            }
             (table("Users", &titles, shown.iter().map(row), if_empty))
             div.actions {
                 @if filter.skip > 0 { a href=(address(filter.skip.saturating_sub(USERS_PER_PAGE))) { "Previous users" } }

@@ -64,6 +64,7 @@ impl ConsoleRequest<'_> {
                         &shown,
                         &self.form_suggestions().await?,
                         field("id") == self.desk.application,
+                        query.get("saved").is_some(),
                     ),
                     "/app/secret" => context.new_secret_page(&shown),
                     _ => context.remove_app_page(&shown),
@@ -172,7 +173,9 @@ impl ConsoleRequest<'_> {
             AdminAppRequest::NewSecret | AdminAppRequest::Remove => None,
         };
         let shown: fn(&Self, &str, &AppCredentials) -> BufferedResponse = match request {
-            AdminAppRequest::Change { .. } => |_, id, _| see_other(&app_url(id)),
+            AdminAppRequest::Change { .. } => {
+                |_, id, _| see_other(&format!("{}&saved=yes", app_url(id)))
+            }
             AdminAppRequest::Remove => |_, _, _| see_other("/apps"),
             _ => |visit, id, credentials| visit.context.credentials(id, credentials),
         };

@@ -80,6 +80,7 @@ pub(crate) struct ConsoleMember<'tx> {
     /// The group that lets them in.
     group: &'tx String,
     has_fresh_pin: bool,
+    device_needs_review: bool,
 }
 
 /// An application that may call an API in its own name.
@@ -213,6 +214,7 @@ impl<'s> UserLock<'_, 's> {
         let group = groups.find(|group| admitted.user().is_in(group));
         Ok(ConsoleMember {
             group: group.ok_or(LoginRefusal::NotAllowed)?,
+            device_needs_review: self.login.needs_review(self.user, device)?,
             user: admitted.who.user,
             device,
             desk,
@@ -235,6 +237,7 @@ impl<'s> UserLock<'_, 's> {
                     id: own.id,
                     name: own.name.clone(),
                     channel: InvitationChannel::Console,
+                    device: Some(member.device),
                 };
                 (invited_by, Some(member.group.clone()))
             }
@@ -397,8 +400,14 @@ impl ConsoleMember<'_> {
         self.is_admin().then_some(()).ok_or_else(only)
     }
 
-    /// Refuses an administrator whose PIN is not fresh, with [`LoginRefusal::StaleRequest`].
+    /// Refuses a device that may be an attacker's. Refuses an administrator whose PIN is not fresh, with
+    /// [`LoginRefusal::StaleRequest`].
     pub(crate) fn ensure_may_grant(&self) -> Result<()> {
+        if self.device_needs_review {
+            let why = "the device that you are using needs review; have another administrator or an operator keep it";
+            return Err(Error::Mistake(why.to_owned()));
+        }
+
         match self.is_admin() && !self.has_fresh_pin {
             true => Err(LoginRefusal::StaleRequest.into()),
             false => Ok(()),
@@ -477,7 +486,13 @@ impl<'tx, 's> InvitableUser<'tx, 's> {
 
     fn attributed_to(self, given: ConsoleGivenEmail) -> Self {
         let channel = match self.invited_by {
-            InvitedBy::Member { id, .. } if id == given.member => return self,
+            InvitedBy::Member { id, .. } if id == given.member => match given.device {
+                // A thief of the member's other device may have given the address.
+                Some(device) if self.invited_by.parent() != Some(device) => {
+                    InvitationChannel::Console
+                }
+                _ => return self,
+            },
             InvitedBy::Mail => InvitationChannel::RequestedEmail,
             _ => InvitationChannel::Address,
         };
@@ -738,7 +753,7 @@ impl<'s> LoginContext<'s> {
     }
 
     /// A single-use code is valid only while whoever issued it could issue it again.
-    pub(super) fn is_code_valid(&self, code: &SingleUseCode, user: &User) -> Result<bool> {
+    pub(crate) fn is_code_valid(&self, code: &SingleUseCode, user: &User) -> Result<bool> {
         Ok(code.expires > self.now
             && !user.is_disabled()
             && self.may_issue_code(&code.made_by, code.made_with.as_deref(), user)?

@@ -68,7 +68,7 @@ impl LoginContext<'_> {
     }
 
     /// Ends the invitations that these users have made for others, and the power of the addresses that they have given.
-    fn end_console_grants(&self, members: &[UserId]) -> Result<()> {
+    pub(crate) fn end_console_grants(&self, members: &[UserId]) -> Result<()> {
         self.store.end_tenures(members)?;
         self.end_invitations_by(members, |_| true)
     }

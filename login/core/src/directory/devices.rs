@@ -9,7 +9,7 @@ use super::key_moves::moved_from_revoked;
 use crate::api::{DeviceName, DeviceView};
 use crate::ids::{DeviceId, UserId};
 use crate::name_normalisation::strip_invisible;
-use crate::records::{DeviceRecord, DeviceState, User, UserFilter};
+use crate::records::{DeviceRecord, DeviceState, User, UserFilter, UserStatusFilter};
 use crate::settings::LoginMasterKey;
 use crate::{LoginContext, Result, Seconds};
 
@@ -56,7 +56,8 @@ impl LoginContext<'_> {
         )
     }
 
-    /// Up to `limit` users who pass the filter and have each word of `text` in a name or their address, sorted by name.
+    /// Up to `limit` users who pass the filter and have each word of `text` in a name or their address. The closest
+    /// matches come first.
     pub fn search_users(
         &self,
         text: &str,
@@ -67,6 +68,11 @@ impl LoginContext<'_> {
             self.store
                 .search_users(strip_invisible(text).trim(), filter, limit)?,
         )
+    }
+
+    /// How many users [`Self::search_users`] finds on all its pages.
+    pub fn count_users(&self, text: &str, only: Option<UserStatusFilter>) -> Result<u32> {
+        self.store.count_users(strip_invisible(text).trim(), only)
     }
 
     pub(super) fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
@@ -125,7 +131,7 @@ impl LoginContext<'_> {
     }
 
     /// One user's devices, without those that have not finished enrolling.
-    fn views(&self, user: UserId, all: Vec<DeviceRecord>) -> Result<Vec<DeviceView>> {
+    pub(super) fn views(&self, user: UserId, all: Vec<DeviceRecord>) -> Result<Vec<DeviceView>> {
         let kept = ancestors(
             &all,
             |_| true,
@@ -137,10 +143,11 @@ impl LoginContext<'_> {
             |one| one.effective_state() == DeviceState::Revoked,
         );
         let barred = moved_from_revoked(&all);
+        let doubted = self.store.doubted_among(&all)?;
         // Few users have such a device, so the others cost no query.
-        let doubted = match revoked.is_empty() {
+        let open = match revoked.is_empty() && doubted.is_empty() {
             true => HashSet::new(),
-            false => unreviewed(&all, &self.store.kept_devices(user)?),
+            false => unreviewed(&all, &self.store.kept_devices(user)?, &doubted),
         };
 
         let current = self.current_masters();
@@ -153,8 +160,9 @@ impl LoginContext<'_> {
                 state => state,
             },
             descends_from: kept.get(&device.identity).copied(),
-            after_revoked: revoked.contains_key(&device.identity),
-            needs_review: doubted.contains(&device.identity)
+            after_revoked: revoked.contains_key(&device.identity)
+                || open.contains(&device.identity),
+            needs_review: open.contains(&device.identity)
                 && device.effective_state().is_shown_to_owner()
                 && !barred.contains(&device.identity),
             old_key: !current.contains(&device.master),
@@ -179,7 +187,7 @@ impl LoginContext<'_> {
     }
 }
 
-/// The one walk along who added whom. For each of a user's devices, oldest first, it finds the nearest one before it
+/// For each of a user's devices, oldest first, it finds the nearest one before it
 /// that `is_wanted`. It passes through removed devices, and stops at a device whose link it must not `follow`.
 pub(crate) fn ancestors(
     devices: &[DeviceRecord],
@@ -189,7 +197,7 @@ pub(crate) fn ancestors(
     let mut found = HashMap::new();
     let mut handed_on = HashMap::new();
     for device in devices {
-        let sponsor = device.added_by.device().filter(|_| follow(device));
+        let sponsor = device.added_by.parent().filter(|_| follow(device));
         let inherited = sponsor.and_then(|sponsor| handed_on.get(&sponsor).copied());
         found.extend(inherited.map(|ancestor| (device.identity, ancestor)));
 

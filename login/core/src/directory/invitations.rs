@@ -3,6 +3,7 @@
 //! Enrolling claims an invitation, but only the device's first login uses it up. So a lost reply does not waste the
 //! invitation.
 
+use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
 use crate::access::{
@@ -28,9 +29,18 @@ pub struct Invitation {
     pub url: SecretText,
     pub expires: Seconds,
     pub invited_by: InvitedBy,
+    /// The invitation counts as made by whoever gave the address, so its sender must not see the link.
+    pub is_for_mailbox_only: bool,
     /// The invitation's email in the outbox. The caller sends it and reports that with [`LoginContext::mark_sent`]; after a
     /// crash, the outbox sends it.
     pub email_id: Option<OutboxEmailId>,
+}
+
+/// An invitation that can still enrol a device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenInvitation {
+    pub invited_by: InvitedBy,
+    pub expires: Seconds,
 }
 
 /// A site's request for an invitation, after it has verified the person.
@@ -100,6 +110,7 @@ impl LoginContext<'_> {
                 url: self.invitation_url(&code, invitable.user()),
                 expires: self.now + lifetime,
                 invited_by: invitable.invited_by().clone(),
+                is_for_mailbox_only: *invitable.invited_by() != InvitedBy::Operator,
                 email_id: email.as_ref().map(|email| email.id),
             });
             emails.extend(email);
@@ -152,6 +163,31 @@ impl LoginContext<'_> {
             self.store.record_withdrawn(user)?;
         }
         self.end_codes_of(&[user])
+    }
+
+    /// Of the user's open invitations, the one that lasts longest. The codes that their own devices show do not count.
+    pub fn open_invitation(&self, user: &User) -> Result<Option<OpenInvitation>> {
+        let mut codes = self.store.single_uses_of(user.id)?;
+        codes.retain(|code| code.purpose == CodePurpose::Enrol && code.made_by.device().is_none());
+        codes.sort_by_key(|code| code.expires);
+
+        while let Some(code) = codes.pop() {
+            if self.is_code_valid(&code, user)? {
+                return Ok(Some(OpenInvitation {
+                    invited_by: code.made_by,
+                    expires: code.expires,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Ends an invitation that has reached nobody, so that it does not pass for an open one.
+    pub fn cancel_invitation(&self, user: UserId, invited_by: &InvitedBy) -> Result<()> {
+        self.with_user_lock(user, |_| {
+            self.store
+                .end_codes(CodeSelector::EnrolmentsBy(user, invited_by))
+        })
     }
 
     /// An outbox email that the caller sends itself.
@@ -514,10 +550,11 @@ impl LoginContext<'_> {
         options: InvitationOptions,
     ) -> Result<Invitation> {
         self.with_user_lock(user, |locked| {
-            let invitable = match email {
-                Some(_) => locked.invitable(inviter)?.via_email()?,
-                None => locked.invitable(inviter)?,
-            };
+            let mut invitable = locked.invitable(inviter)?;
+            let sender = invitable.invited_by().clone();
+            if email.is_some() {
+                invitable = invitable.via_email()?;
+            }
             check_lifetime(lifetime)?;
 
             let code = self.code_for(email.as_ref());
@@ -545,6 +582,7 @@ impl LoginContext<'_> {
                 url: self.invitation_url(&code, &user),
                 user,
                 expires: made.expires,
+                is_for_mailbox_only: made.made_by != sender,
                 invited_by: made.made_by,
                 email_id: email.map(|email| email.id),
             })

@@ -1,132 +1,190 @@
 //! Which devices end with a lost one.
 //!
-//! Whoever has a device and its PIN can add further devices, and can hide the stolen one behind a successor. So a lost
-//! device ends with its whole *line*:
-//!
-//! - the ended devices whose place it has taken, as their successor or under their name;
-//! - every device that was added from it or from those, at any depth.
-//!
-//! A change of PIN, a replacement and a move all add a device and then end the old one. So the *successor* of an ended
-//! device is the last one that it added. That needs no record, and also holds for what an earlier release has stored.
+//! A device's *parent* is the device on which its invitation was made, on the PIN page or in the console, whoever's that
+//! is. Whoever has a device and its PIN can add further devices, end the stolen one, and give its label to another. So
+//! labels decide nothing, and the *line* of a lost device is everything that descends from it, or from an ancestor that
+//! the same user no longer has.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::iter::successors;
 
+use crate::access::ConsoleMember;
 use crate::api::DeviceView;
-use crate::ids::DeviceId;
+use crate::ids::{DeviceId, UserId};
+use crate::records::{DeviceKeepers, DeviceRecord};
+use crate::{LoginContext, Result};
 
-/// Who added whom, among all the devices that one user has ever had.
-pub struct DeviceLineage<'a> {
-    /// Oldest first, so a parent comes before its children.
-    devices: &'a [DeviceView],
-    by_id: HashMap<DeviceId, &'a DeviceView>,
-    /// For each ended device that has a successor, the last of its successors.
-    latest: HashMap<DeviceId, &'a DeviceView>,
+/// For a device, the others that its owner still has and would lose with it, oldest first.
+pub type DevicesEndingWith = BTreeMap<DeviceId, Vec<DeviceId>>;
+
+/// Who added whom, among all the devices that one user has ever had, and the other users' devices between them.
+#[derive(Default)]
+pub(crate) struct DeviceLineage {
+    /// The user's devices, oldest first.
+    pub(crate) devices: Vec<DeviceView>,
+    parents: HashMap<DeviceId, DeviceId>,
+    children: HashMap<DeviceId, Vec<DeviceId>>,
+    /// What each of the user's devices was before it moved to a new key.
+    predecessors: HashMap<DeviceId, DeviceId>,
+    pub(super) keepers: DeviceKeepers,
 }
 
-impl<'a> DeviceLineage<'a> {
-    /// `devices` are as [`crate::LoginContext::devices`] returns them.
-    pub fn new(devices: &'a [DeviceView]) -> Self {
-        let mut lineage = Self {
-            devices,
-            by_id: devices.iter().map(|one| (one.identity, one)).collect(),
-            latest: HashMap::new(),
-        };
-
-        for device in devices.iter().rev() {
-            if let Some(parent) = lineage.parent(device)
-                && !parent.state.is_shown_to_owner()
-            {
-                let latest = lineage.latest_successor(device);
-                lineage.latest.entry(parent.identity).or_insert(latest);
+impl LoginContext<'_> {
+    pub(crate) fn lineage(&self, user: UserId) -> Result<DeviceLineage> {
+        let all = self.store.devices_of(&[user])?;
+        let mut lineage = DeviceLineage::default();
+        for device in &all {
+            lineage.link(device.identity, device.added_by.parent());
+            if let Some(earlier) = device.predecessor() {
+                lineage.predecessors.insert(device.identity, earlier);
             }
         }
-        lineage
+
+        let has_console_parent = all.iter().any(DeviceRecord::has_console_parent);
+        lineage.devices = self.views(user, all)?;
+
+        // Most users need neither row, so they cost no query.
+        if lineage.devices.iter().any(|one| one.after_revoked) || has_console_parent {
+            lineage.keepers = self.store.device_keepers(&[user])?;
+            for (device, parent) in self.store.console_devices()? {
+                lineage.link(device, parent);
+            }
+        }
+        Ok(lineage)
     }
 
-    /// The line of the device `lost`, oldest first, with that device and with those that have ended already.
-    ///
-    /// `acting` is the device on which its owner reports the loss. It stays, and so does what was added from it, unless
-    /// that is the lost device itself.
-    pub fn line(&self, lost: DeviceId, acting: Option<DeviceId>) -> Vec<&'a DeviceView> {
-        let mut roots = HashSet::from([lost]);
-        if let Some(lost) = self.by_id.get(&lost) {
-            let earlier = self
-                .ancestors(lost)
-                .filter(|one| self.has_taken_place_of(lost, one));
-            roots.extend(earlier.map(|one| one.identity));
-        }
-
-        let mut members = HashSet::new();
-        let mut line = Vec::new();
-        for device in self.devices {
-            let is_in_hand = Some(self.latest_successor(device).identity) == acting;
-            let descends = self
-                .parent(device)
-                .is_some_and(|parent| members.contains(&parent.identity));
-            if roots.contains(&device.identity) || (descends && !is_in_hand) {
-                members.insert(device.identity);
-                line.push(device);
+    /// Has an entry for each of the user's devices, working or not, whose loss would end others.
+    pub fn devices_ending_with(&self, user: UserId) -> Result<DevicesEndingWith> {
+        let lineage = self.lineage(user)?;
+        let mut ending_with = DevicesEndingWith::new();
+        for device in &lineage.devices {
+            let others = lineage.ending_with(device.identity, None);
+            if !others.is_empty() {
+                ending_with.insert(device.identity, others);
             }
         }
-        line
+        Ok(ending_with)
+    }
+
+    /// Records the ancestors of a device that acts on users in the console. The record outlasts the member, or a thief
+    /// could cut the line by removing a user of his own making.
+    pub(crate) fn record_console_device(&self, member: &ConsoleMember<'_>) -> Result<()> {
+        if self.store.console_devices()?.contains_key(&member.device()) {
+            return Ok(());
+        }
+
+        self.store.lock("the console's devices")?;
+        let mut known = self.store.console_devices()?;
+        let own = self.store.devices_of(&[member.user().id])?;
+        let mut next = Some(member.device());
+        while let Some(device) = own.iter().find(|one| Some(one.identity) == next) {
+            next = device.added_by.parent();
+            known.insert(device.identity, next);
+        }
+        self.store.save_console_devices(&known)
+    }
+}
+
+impl DeviceLineage {
+    /// The line of the device `lost`, with that device, with those that have ended already, and with other users'.
+    pub(super) fn line(&self, lost: DeviceId, acting: Option<DeviceId>) -> HashSet<DeviceId> {
+        // A move to a new key ends a device's identity, but its owner still has the device.
+        let is_lost = |device| self.identities_of(device).any(|one| one == lost);
+        let mut ended = HashSet::new();
+        for device in &self.devices {
+            ended.insert(device.identity);
+            if device.state.is_shown_to_owner() && !is_lost(device.identity) {
+                for identity in self.identities_of(device.identity) {
+                    ended.remove(&identity);
+                }
+            }
+        }
+
+        let ancestors = successors(Some(lost), |one| self.parents.get(one).copied());
+        let roots = ancestors.filter(|one| ended.contains(one));
+        self.descendants(&roots.collect(), acting.filter(|one| !is_lost(*one)))
     }
 
     /// The devices that their owner still has, and would lose with `lost`.
-    pub fn ending_with(&self, lost: DeviceId, acting: Option<DeviceId>) -> Vec<&'a DeviceView> {
-        let mut line = self.line(lost, acting);
-        line.retain(|one| one.identity != lost && one.state.is_shown_to_owner());
-        line
-    }
-
-    /// The ended devices that can still be reported as lost: none of the owner's devices has their label, but some are in
-    /// their line. A thief may have replaced such a device. Of namesakes with the same line, only the newest counts.
-    pub fn ended_with_heirs(&self) -> Vec<&'a DeviceView> {
+    pub(crate) fn ending_with(&self, lost: DeviceId, acting: Option<DeviceId>) -> Vec<DeviceId> {
+        let line = self.line(lost, acting);
         let shown = self
             .devices
             .iter()
             .filter(|one| one.state.is_shown_to_owner());
-        let labels: HashSet<_> = shown.map(|one| &one.label).collect();
+        shown
+            .map(|one| one.identity)
+            .filter(|one| *one != lost && line.contains(one))
+            .collect()
+    }
 
-        let mut seen = HashSet::new();
-        let ended = self.devices.iter().rev().filter(|device| {
-            !labels.contains(&device.label) && {
-                let heirs = self.ending_with(device.identity, None);
-                let heirs = Vec::from_iter(heirs.iter().map(|one| one.identity));
-                !heirs.is_empty() && seen.insert((device.label.clone(), heirs))
+    /// The `roots` and their descendants. The walk stops at a device that was kept, and at the `acting` device if its
+    /// owner is the one who reports the loss.
+    pub(super) fn descendants(
+        &self,
+        roots: &HashSet<DeviceId>,
+        acting: Option<DeviceId>,
+    ) -> HashSet<DeviceId> {
+        let mut spared = HashSet::new();
+        if let Some(in_hand) = self.devices.iter().find(|one| Some(one.identity) == acting)
+            && in_hand.state.is_shown_to_owner()
+        {
+            spared.extend(self.identities_of(in_hand.identity));
+        }
+
+        loop {
+            let mut found = roots.clone();
+            let mut unvisited = Vec::from_iter(roots.iter().copied());
+            while let Some(parent) = unvisited.pop() {
+                for child in self.children.get(&parent).into_iter().flatten() {
+                    if !spared.contains(child) && found.insert(*child) {
+                        unvisited.push(*child);
+                    }
+                }
             }
-        });
-        ended.collect()
+
+            // A thief can keep devices too, so a decision counts only if it was made outside the line.
+            let count = spared.len();
+            for (kept, keeper) in &self.keepers {
+                if keeper.is_none_or(|keeper| !found.contains(&keeper)) {
+                    spared.insert(*kept);
+                }
+            }
+            if spared.len() == count {
+                return found;
+            }
+        }
     }
 
-    /// The device from which this one was added.
-    pub fn parent(&self, device: &DeviceView) -> Option<&'a DeviceView> {
-        self.by_id.get(&device.added_by.device()?).copied()
+    pub(super) fn link(&mut self, device: DeviceId, parent: Option<DeviceId>) {
+        if let Some(parent) = parent {
+            self.parents.insert(device, parent);
+            self.children.entry(parent).or_default().push(device);
+        }
     }
 
-    /// Whether `device` is its parent under a new PIN: the parent has ended, and was not used after it added `device`.
-    pub(crate) fn is_change_of_pin(&self, device: &'a DeviceView) -> bool {
-        self.parent(device).is_some_and(|parent| {
-            self.latest_successor(parent).identity == self.latest_successor(device).identity
-                && parent.label == device.label
-                && parent.last_login <= Some(device.enrolled_at)
-        })
+    /// The device's identity, and those that it had before each of its moves.
+    fn identities_of(&self, device: DeviceId) -> impl Iterator<Item = DeviceId> {
+        successors(Some(device), |one| self.predecessors.get(one).copied())
+    }
+}
+
+impl DeviceView {
+    /// The device among `all` of its user's that has added this one on the PIN page.
+    pub(crate) fn added_from<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+        let parent = self.added_by.device()?;
+        all.iter().find(|one| one.identity == parent)
     }
 
-    /// Whether somebody who looks for `ancestor` in the list of devices would pick `device`.
-    fn has_taken_place_of(&self, device: &'a DeviceView, ancestor: &'a DeviceView) -> bool {
-        let heir = self.latest_successor(ancestor);
-        let is_still_listed = heir.state.is_shown_to_owner() && heir.label == ancestor.label;
-
-        heir.identity == self.latest_successor(device).identity
-            || (device.label == ancestor.label && !is_still_listed)
-    }
-
-    /// What this device has become, which may be the device itself.
-    fn latest_successor(&self, device: &'a DeviceView) -> &'a DeviceView {
-        self.latest.get(&device.identity).copied().unwrap_or(device)
-    }
-
-    fn ancestors(&self, device: &DeviceView) -> impl Iterator<Item = &'a DeviceView> {
-        std::iter::successors(self.parent(device), |one| self.parent(one))
+    /// What this device was before a change of its PIN or its key. A thief can give any device that look, so this only
+    /// chooses words.
+    pub(crate) fn before_change_of_pin<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+        let parent = self.added_from(all)?;
+        let youngest = all.iter().rfind(|one| one.added_by == self.added_by)?;
+        let is_the_same = !parent.state.is_shown_to_owner()
+            && youngest.identity == self.identity
+            && parent.label == self.label
+            && parent.last_login <= Some(self.enrolled_at);
+        is_the_same.then_some(parent)
     }
 }

@@ -88,6 +88,7 @@ impl LoginContext<'_> {
             app: member.application().to_owned(),
             member: own.id,
             member_name: own.name.clone(),
+            device: Some(member.device()),
             group,
             tenure,
         })

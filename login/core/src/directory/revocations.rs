@@ -2,21 +2,21 @@
 //!
 //! Only what was revoked here goes to the D-TAs. So one D-TA's list, which may be false, never spreads to the others.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use base::plural::pluralise;
 use sql::{TransactionAccess, TransactionEnd};
 
 use super::devices::ancestors;
 use super::key_moves::moved_from_revoked;
-use super::lineage::DeviceLineage;
+use super::lineage::DevicesEndingWith;
 use crate::api::DeviceView;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::records::{DeviceRecord, DeviceState, User};
 use crate::settings::LoginMasterKey;
 use crate::store::{CodeSelector, SessionSelector};
-use crate::{DAY, Error, LoginContext, Result, Seconds, quotas};
+use crate::{DAY, Error, LoginContext, Result, Seconds};
 
 const AWAITED_LISTS_LOCK: &str = "the awaited lists";
 const SKIPPED_LISTS_ROW: &str = "skipped lists";
@@ -24,17 +24,13 @@ const SKIPPED_LISTS_ROW: &str = "skipped lists";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceEndReason {
     Replaced,
-    /// The user has reported the loss. Beyond the user's quota the device is still revoked here, but the D-TAs are not
-    /// told.
-    ReportedLost,
-    /// The operator has reported the loss.
     Lost,
 }
 
 /// The devices that stay although they are in the line of a lost one.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SparedDevices<'a> {
-    /// The device on which the owner reports the loss. What was added from it stays too.
+    /// The device on which somebody reports the loss. If it is the owner's, it stays, with what was added from it.
     pub(crate) acting: Option<DeviceId>,
     /// The devices that somebody has chosen to keep, without what was added from them.
     pub(crate) kept: &'a [DeviceId],
@@ -76,7 +72,7 @@ impl LoginContext<'_> {
             } else if reason == DeviceEndReason::Replaced {
                 find_devices(user, &all, wanted)?
             } else {
-                find_lost_devices(user, &all, wanted)?
+                find_lost_devices(user, &all, &self.devices_ending_with(user.id)?, wanted)?
             };
 
             let kept = &find_devices(user, &all, keep)?;
@@ -103,21 +99,26 @@ impl LoginContext<'_> {
             return self.remove_or_revoke_all(named.to_vec(), reason);
         }
 
-        let before = self.devices(user)?;
-        let lineage = DeviceLineage::new(&before);
+        let lineage = self.lineage(user)?;
+        let before = &lineage.devices;
         let mut ending = HashSet::new();
         for lost in named {
-            ending.extend(
-                lineage
-                    .line(*lost, spared.acting)
-                    .iter()
-                    .map(|one| one.identity),
-            );
+            ending.extend(lineage.line(*lost, spared.acting));
         }
-        ending.retain(|one| !spared.kept.contains(one));
+
+        // Only a device that would have ended was really decided on.
+        let mut kept = Vec::new();
+        for device in before {
+            let identity = device.identity;
+            let is_kept = spared.kept.contains(&identity) && !named.contains(&identity);
+            if is_kept && ending.remove(&identity) && !device.needs_review {
+                kept.push(identity);
+            }
+        }
+        self.store.record_keeper(user, &kept, spared.acting)?;
 
         // Revoking what a device was before a move would revoke that device too.
-        let mut records = self.store.devices_of(&[user])?;
+        let records = self.store.devices_of(&[user])?;
         for device in records.iter().rev() {
             if let Some(earlier) = device.predecessor()
                 && device.last_login.is_some()
@@ -127,13 +128,17 @@ impl LoginContext<'_> {
             }
         }
 
-        // Removed devices are revoked too, since a restore could bring them back. They come last, because the user's
-        // quota at the D-TAs may not be enough for all.
-        records.retain(|one| ending.contains(&one.identity) && !named.contains(&one.identity));
-        records.sort_by_key(|one| one.state == DeviceState::Removed);
-        let others = records.iter().map(|one| one.identity);
-        self.remove_or_revoke_all(named.iter().copied().chain(others).collect(), reason)?;
-        self.keep_spared(user, &before)
+        // Removed devices are revoked too, since a restore could bring them back.
+        let mut revoked = HashSet::new();
+        for device in &records {
+            if ending.contains(&device.identity) || named.contains(&device.identity) {
+                self.remove_or_revoke(device.identity, reason)?;
+                revoked.insert(device.identity);
+            }
+        }
+
+        self.keep_spared(user, before)?;
+        self.doubt_invitees(user, &revoked, spared.acting, 0)
     }
 
     /// Cleans up after a compromise of the portal. Revokes each device that the portal may have seen in that period,
@@ -168,6 +173,10 @@ impl LoginContext<'_> {
                         self.remove_or_revoke(*device, DeviceEndReason::Lost)
                     })?;
                     self.keep_spared(user.id, &before)?;
+                    if !exposed.is_empty() {
+                        let revoked = exposed.iter().copied().collect();
+                        self.doubt_invitees(user.id, &revoked, None, from)?;
+                    }
                     let shown = before
                         .into_iter()
                         .filter(|device| exposed.contains(&device.identity));
@@ -420,20 +429,14 @@ impl LoginContext<'_> {
             &[identity],
             |_| true,
             |mut device| {
-                let (state, is_passed_on) = match (reason, device.state) {
-                    (DeviceEndReason::Lost, DeviceState::Revoked) if device.withheld => {
-                        (DeviceState::Revoked, true)
-                    }
+                let state = match (reason, device.state) {
+                    (DeviceEndReason::Lost, _) if device.withheld => DeviceState::Revoked,
                     (_, DeviceState::Revoked) => return Ok(()),
                     (DeviceEndReason::Replaced, DeviceState::Removed) => {
                         return self.remove_or_revoke_all(self.successors(&device)?, reason);
                     }
-                    (DeviceEndReason::Replaced, _) => (DeviceState::Removed, false),
-                    (DeviceEndReason::ReportedLost, _) => (
-                        DeviceState::Revoked,
-                        self.try_spend(&[quotas::revocations(device.user)])?,
-                    ),
-                    (DeviceEndReason::Lost, _) => (DeviceState::Revoked, true),
+                    (DeviceEndReason::Replaced, _) => DeviceState::Removed,
+                    (DeviceEndReason::Lost, _) => DeviceState::Revoked,
                 };
 
                 // No D-TA that we still call knows a device under a key that is gone.
@@ -442,13 +445,12 @@ impl LoginContext<'_> {
                     .masters()
                     .any(|master| master.id == device.master);
                 device.state = state;
-                device.owed = is_passed_on && has_dtas;
-                device.withheld = state == DeviceState::Revoked && !is_passed_on;
+                device.owed = state == DeviceState::Revoked && has_dtas;
+                device.withheld = false;
                 device.listed_by.retain(|_| state != DeviceState::Revoked);
                 self.end_device(&device)?;
 
                 let kind = match state {
-                    DeviceState::Revoked if device.withheld => LoginEventKind::RevokedHere,
                     DeviceState::Revoked => LoginEventKind::Revoked,
                     _ => LoginEventKind::Removed,
                 };
@@ -459,14 +461,7 @@ impl LoginContext<'_> {
                 }
                 let mut related = self.successors(&device)?;
                 related.extend(device.predecessor());
-                self.remove_or_revoke_all(
-                    related,
-                    if is_passed_on {
-                        DeviceEndReason::Lost
-                    } else {
-                        reason
-                    },
-                )
+                self.remove_or_revoke_all(related, reason)
             },
         )
     }
@@ -519,27 +514,14 @@ impl LoginContext<'_> {
 
 /// The one device among `all` of the user's that each entry of `wanted` means, by its label or the start of its identity.
 pub fn find_devices(user: &User, all: &[DeviceView], wanted: &[String]) -> Result<Vec<DeviceId>> {
-    find_with_fallback(user, all, &[], wanted)
+    find_lost_devices(user, all, &DevicesEndingWith::new(), wanted)
 }
 
-/// Like [`find_devices`], but a label may also mean a device that [has ended and left others](DeviceLineage::ended_with_heirs).
+/// Like [`find_devices`], but a label may also mean a device that has ended and left others. A thief may have ended it.
 pub fn find_lost_devices(
     user: &User,
     all: &[DeviceView],
-    wanted: &[String],
-) -> Result<Vec<DeviceId>> {
-    find_with_fallback(
-        user,
-        all,
-        &DeviceLineage::new(all).ended_with_heirs(),
-        wanted,
-    )
-}
-
-fn find_with_fallback(
-    user: &User,
-    all: &[DeviceView],
-    fallback: &[&DeviceView],
+    ending_with: &DevicesEndingWith,
     wanted: &[String],
 ) -> Result<Vec<DeviceId>> {
     let mut chosen = Vec::new();
@@ -549,7 +531,12 @@ fn find_with_fallback(
                 || (text.len() >= 4 && one.identity.to_string().starts_with(text))
         }));
         if found.is_empty() {
-            found.extend(fallback.iter().copied().filter(|one| one.label == *text));
+            // Changes of PIN leave namesakes with the same line, of which the newest counts.
+            let mut by_line = BTreeMap::new();
+            for one in all.iter().filter(|one| one.label == *text) {
+                by_line.extend(ending_with.get(&one.identity).map(|line| (line, one)));
+            }
+            found.extend(by_line.into_values());
         }
         let [one] = found[..] else {
             let count = pluralise(found.len(), "device");

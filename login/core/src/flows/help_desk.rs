@@ -62,6 +62,22 @@ impl UserDetails {
         let shown = Self::from_user(user);
         person.full_name.take_if(|typed| *typed == shown.full_name);
         person.email.take_if(|typed| *typed == shown.email);
+
+        // The form has one name, so applications must not go on getting a part of the old one.
+        if person.full_name.is_some() {
+            let words = Vec::from_iter(self.full_name.split([' ', ',']));
+            let is_outdated = |part: &&String| !part.split(' ').all(|word| words.contains(&word));
+            person.given_name = user
+                .given_name
+                .as_ref()
+                .filter(is_outdated)
+                .map(|_| String::new());
+            person.family_name = user
+                .family_name
+                .as_ref()
+                .filter(is_outdated)
+                .map(|_| String::new());
+        }
         person
     }
 }
@@ -126,6 +142,7 @@ impl LoginContext<'_> {
                     self.ensure_no_joined_groups(groups)?;
                 }
                 member.ensure_may_grant()?;
+                self.record_console_device(member)?;
                 let user = self.add_user(&person)?;
                 self.attribute_address(member, &user)?;
                 self.invite_as_member(member, credentials, user.id, by_mail)
@@ -209,7 +226,7 @@ impl LoginContext<'_> {
                                 .to_owned(),
                         ));
                     }
-                    self.keep_devices(&user, std::slice::from_ref(device))?
+                    self.keep_devices(&user, std::slice::from_ref(device), Some(member.device()))?
                 }
             }
 
@@ -269,7 +286,11 @@ impl LoginContext<'_> {
         self.with_user_locks(find()?.user, other, |locked: &UserLock<'_, '_>| {
             // The token may have ended before the locks were taken.
             let token = find()?;
-            work(&locked.admit_member(token.device, desk, token.began)?)
+            let member = locked.admit_member(token.device, desk, token.began)?;
+            if other.is_some() {
+                self.record_console_device(&member)?;
+            }
+            work(&member)
         })
     }
 

@@ -48,14 +48,7 @@ impl LoginContext<'_> {
                         .all(|one| own.iter().any(|device| device.identity == *one)),
                 )
             }
-            PinPurpose::Keep { .. } => {
-                // Otherwise an attacker's device could vouch for itself, or for another of the attacker's.
-                let own = self.devices(login.user)?;
-                unless(
-                    own.iter()
-                        .all(|one| one.identity != login.identity || !one.needs_review),
-                )
-            }
+            PinPurpose::Keep { .. } => unless(!self.needs_review(login.user, login.identity)?),
             // Only a device under the previous master key has a key to move to.
             PinPurpose::Move => unless(login.master != self.settings.master.id),
             PinPurpose::Renew => unless(!self.was_renewed(login.identity)?),
@@ -117,7 +110,7 @@ impl LoginContext<'_> {
                 keep,
             } => {
                 let reason = match lost {
-                    true => DeviceEndReason::ReportedLost,
+                    true => DeviceEndReason::Lost,
                     false => DeviceEndReason::Replaced,
                 };
 
@@ -133,7 +126,9 @@ impl LoginContext<'_> {
                 self.end_devices(who.user().id, &gone, reason, spared)?;
                 success.devices_changed = true;
             }
-            PinPurpose::Keep { device } => self.keep(who.user().id, &[*device])?,
+            PinPurpose::Keep { device } => {
+                self.keep(who.user().id, &[*device], Some(who.device().identity))?
+            }
             PinPurpose::Move | PinPurpose::Renew => {
                 accepted.code = Some(who.issue_enrolment_code(CodePurpose::Move)?)
             }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use crate::access::{RecognisedDevice, UserLock};
 use crate::api::{AccountView, SessionView};
 use crate::ids::{DeviceId, SessionId, UserId};
-use crate::lineage::DeviceLineage;
 use crate::records::{BrowserSession, CodePurpose, User};
 use crate::secrets::MacLabel;
 use crate::store::SessionSelector;
@@ -63,21 +62,27 @@ impl LoginContext<'_> {
             return Ok(None);
         };
 
-        let all = self.devices(user.id)?;
-        let lineage = DeviceLineage::new(&all);
+        let lineage = self.lineage(user.id)?;
+        let all = &lineage.devices;
         let mut account = AccountView {
             name: user.name,
             device: session.device,
             devices: Vec::new(),
             ending_with: BTreeMap::new(),
+            added_at: BTreeMap::new(),
             added_from: BTreeMap::new(),
         };
 
         for device in all.iter().filter(|one| one.state.is_shown_to_owner()) {
             let others = lineage.ending_with(device.identity, Some(session.device));
-            let others = others.iter().map(|one| one.identity).collect();
             account.ending_with.insert(device.identity, others);
-            if let Some(parent) = lineage.parent(device) {
+
+            let mut first = device;
+            while let Some(earlier) = first.before_change_of_pin(all) {
+                first = earlier;
+            }
+            account.added_at.insert(device.identity, first.enrolled_at);
+            if let Some(parent) = first.added_from(all) {
                 account
                     .added_from
                     .insert(device.identity, parent.label.clone());

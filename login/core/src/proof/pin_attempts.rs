@@ -11,7 +11,6 @@ use crate::access::{RecognisedDevice, UserLock};
 use crate::api::PinAcceptedResponse;
 use crate::events::LoginEventKind;
 use crate::ids::{DeviceId, UserId};
-use crate::lineage::DeviceLineage;
 use crate::records::{DeviceRecord, DeviceState};
 use crate::settings::LoginMasterKey;
 use crate::store::{PinAttemptRefund, RefundGuard};
@@ -358,10 +357,9 @@ impl LoginContext<'_> {
             let notices = self.store.take_notices(device.identity)?;
             if !notices.is_empty() {
                 let all = self.devices(user.id)?;
-                let lineage = DeviceLineage::new(&all);
                 for other in all.iter().filter(|other| notices.contains(&other.identity)) {
                     success.accepted.new_devices.push(other.clone());
-                    if lineage.is_change_of_pin(other) {
+                    if other.before_change_of_pin(&all).is_some() {
                         success.accepted.changed_pins.push(other.identity);
                     }
                 }

@@ -56,10 +56,11 @@ columns!(Vec<u8> as Bytes: |own| own.clone(), |bytes| Some(bytes.clone()));
 // A permit.
 columns!(Hex<48> as Bytes: |own| own.0.to_vec(), |bytes| bytes[..].try_into().ok().map(Hex));
 columns!(
-    String, Hash, UserId, DeviceId, SessionId, MasterId, OutboxEmailId, PageEpoch, InvitedBy as Text:
+    String, Hash, UserId, DeviceId, SessionId, MasterId, OutboxEmailId, PageEpoch as Text:
     |own| own.to_string(),
     |text| text.parse().ok()
 );
+columns!(InvitedBy as Text: |own| own.to_stored(), |text| text.parse().ok());
 columns!(
     DeviceState, CodePurpose as Text:
     |own| serde_json::json!(own).as_str().unwrap_or_default().to_owned(),

@@ -28,6 +28,7 @@ mod columns;
 mod console_emails;
 mod database;
 mod device_facts;
+mod device_lines;
 mod event_log;
 mod grants;
 mod group_sizes;
@@ -83,7 +84,7 @@ use crate::tests::race_control::RacePoint;
 use crate::{Error, LoginRefusal, Result, Seconds};
 
 /// How many keys one statement names.
-const KEYS_PER_STATEMENT: usize = 200;
+pub(crate) const KEYS_PER_STATEMENT: usize = 200;
 
 /// The database as one decision uses it.
 pub(crate) struct LoginStore<'d> {

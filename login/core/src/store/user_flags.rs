@@ -4,14 +4,13 @@
 //! |---|---|
 //! | `invited:SUB` | that no import invites the user again: one has mailed them, or an operator has withdrawn their invitation. After a withdrawal, only staff can have one emailed |
 //! | `disabled:SUB` | when the help desk disabled the user, if nobody else has wanted them disabled since |
-//! | `kept:SUB` | which devices were kept although they descend from a revoked one |
 //!
 //! Earlier releases carry these rows along without reading them. A further column in `user` would fail their MAC check.
 
 use super::columns::ToColumn;
 use super::{LoginStore, placeholders};
 use crate::ids::UserId;
-use crate::records::{InstanceValue, KeptDevices};
+use crate::records::InstanceValue;
 use crate::{Result, Seconds};
 
 /// The contents of a row `invited:SUB`, as JSON.
@@ -66,21 +65,6 @@ impl LoginStore<'_> {
         self.delete_user_flags("disabled", users)
     }
 
-    pub(crate) fn kept_devices(&self, user: UserId) -> Result<KeptDevices> {
-        Ok(self
-            .instance_value(&format!("kept:{user}"))?
-            .unwrap_or_default())
-    }
-
-    pub(crate) fn save_kept_devices(&self, user: UserId, kept: &KeptDevices) -> Result<()> {
-        self.debug_assert_locked(user);
-        self.put_instance_value(&format!("kept:{user}"), kept)
-    }
-
-    pub(super) fn forget_kept_devices(&self, user: UserId) -> Result<()> {
-        self.delete_user_flags("kept", &[user])
-    }
-
     fn record_invited(&self, users: &[UserId], content: &str) -> Result<()> {
         let row = |user: &UserId| InstanceValue {
             name: format!("invited:{user}"),
@@ -90,7 +74,7 @@ impl LoginStore<'_> {
         self.put_all(rows.iter())
     }
 
-    fn delete_user_flags(&self, kind: &str, users: &[UserId]) -> Result<()> {
+    pub(super) fn delete_user_flags(&self, kind: &str, users: &[UserId]) -> Result<()> {
         if users.is_empty() {
             return Ok(());
         }

@@ -126,35 +126,57 @@ impl LoginStore<'_> {
         })
     }
 
-    /// Up to `limit` users who pass the filter and match the [`UserSearch`] for this text, sorted by name.
+    /// Up to `limit` users who pass the filter and match the [`UserSearch`] for this text, by rank and then by name.
     pub(crate) fn search_users(
         &self,
         text: &str,
         wanted: UserFilter,
         limit: u32,
     ) -> Result<Vec<User>> {
-        let only = match wanted.only {
-            None => "true".to_owned(),
-            Some(UserStatusFilter::NoDevice) => format!(
-                "disabled_at IS NULL
-                 AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND {ENROLLED} AND state = 'active')"
-            ),
-            // Few devices are locked, so the query starts from them.
-            Some(UserStatusFilter::Locked) => format!(
-                "disabled_at IS NULL AND id IN (SELECT user FROM device WHERE state = 'locked' AND {ENROLLED})"
-            ),
-            Some(UserStatusFilter::Disabled) => "disabled_at IS NOT NULL".to_owned(),
-        };
-
-        let find = || self.page_of_users(&only, &[], text, wanted.skip, limit);
-        if wanted.only != Some(UserStatusFilter::NoDevice) {
-            return find();
-        }
-        // In a snapshot, PostgreSQL plans for today's sizes, and can read each table once instead of once for each user.
-        self.transaction(TransactionAccess::Snapshot, TransactionEnd::Commit, find)
+        self.with_status_condition(wanted.only, |condition| {
+            self.page_of_users(condition, &[], text, wanted.skip, limit)
+        })
     }
 
-    /// The members of a group who match the search for `text`, sorted by name. Unlike `LIKE`, `replace` heeds the case
+    pub(crate) fn count_users(&self, text: &str, only: Option<UserStatusFilter>) -> Result<u32> {
+        let search = UserSearch::new(text);
+        self.with_status_condition(only, |condition| {
+            if search.matches_everybody() {
+                let sql = format!("SELECT count(*) FROM user WHERE {condition}");
+                return self.query_value(&sql, &[]);
+            }
+            let found = self.matching_users(condition, &[], &search)?;
+            Ok(found.len().try_into().unwrap_or(u32::MAX))
+        })
+    }
+
+    /// Runs `query` with the SQL condition for the users who have this status.
+    fn with_status_condition<T>(
+        &self,
+        only: Option<UserStatusFilter>,
+        query: impl Fn(&str) -> Result<T>,
+    ) -> Result<T> {
+        match only {
+            None => query("true"),
+            // In a snapshot, PostgreSQL plans for today's sizes, and can read each table once instead of once for each user.
+            Some(UserStatusFilter::NoDevice) => {
+                let condition = format!(
+                    "disabled_at IS NULL
+                     AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND {ENROLLED} AND state = 'active')"
+                );
+                self.transaction(TransactionAccess::Snapshot, TransactionEnd::Commit, || {
+                    query(&condition)
+                })
+            }
+            // Few devices are locked, so the query starts from them.
+            Some(UserStatusFilter::Locked) => query(&format!(
+                "disabled_at IS NULL AND id IN (SELECT user FROM device WHERE state = 'locked' AND {ENROLLED})"
+            )),
+            Some(UserStatusFilter::Disabled) => query("disabled_at IS NOT NULL"),
+        }
+    }
+
+    /// The members of a group who match the search for `text`, in its order. Unlike `LIKE`, `replace` heeds the case
     /// on both databases. Accents may be stored in either form.
     pub(crate) fn users_in_group(
         &self,
@@ -175,8 +197,6 @@ impl LoginStore<'_> {
         Ok(found)
     }
 
-    /// Neither database compares letters as a [`UserSearch`] does, so a search reads the names of all who meet the
-    /// `condition`. It keeps only one page of them.
     fn page_of_users(
         &self,
         condition: &str,
@@ -196,25 +216,41 @@ impl LoginStore<'_> {
             return self.select(&filter, &[values, page].concat());
         }
 
-        let sql = format!(
-            "SELECT id, name || ' ' || coalesce(email, '') || ' ' || coalesce(full_name, '') || ' ' || coalesce(given_name, '')
-             || ' ' || coalesce(family_name, '') FROM user WHERE {condition} ORDER BY folded"
+        let matching = self.matching_users(condition, values, &search)?;
+        let ids = Vec::from_iter(
+            matching
+                .into_iter()
+                .skip(skip as usize)
+                .take(limit as usize),
         );
-        let mut ids = Vec::<UserId>::new();
-        let mut to_skip = skip;
+        let mut found = self.users_among(&ids)?;
+        found.sort_by_cached_key(|user| ids.iter().position(|id| *id == user.id));
+        Ok(found)
+    }
+
+    /// Neither database compares letters as a [`UserSearch`] does, so this reads the names of all who meet the
+    /// `condition`.
+    fn matching_users(
+        &self,
+        condition: &str,
+        values: SqlParams<'_>,
+        search: &UserSearch,
+    ) -> Result<Vec<UserId>> {
+        let sql = format!(
+            "SELECT id, name, name || ' ' || coalesce(email, '') || ' ' || coalesce(full_name, '') || ' '
+             || coalesce(given_name, '') || ' ' || coalesce(family_name, '') FROM user WHERE {condition} ORDER BY folded"
+        );
+        let mut ranked = Vec::new();
         self.sql.for_each_row(&sql, &to_columns(values), |row| {
-            if ids.len() < limit as usize && search.matches(&column::<String>(&row, 1)?) {
-                match to_skip {
-                    0 => ids.push(column(&row, 0)?),
-                    _ => to_skip -= 1,
-                }
+            let name: String = column(&row, 1)?;
+            if let Some(rank) = search.rank(&name, &column::<String>(&row, 2)?) {
+                ranked.push((rank, column::<UserId>(&row, 0)?));
             }
             Ok::<_, Error>(())
         })?;
 
-        let mut found = self.users_among(&ids)?;
-        found.sort_by_cached_key(|user| ids.iter().position(|id| *id == user.id));
-        Ok(found)
+        ranked.sort_by_key(|(rank, _)| *rank);
+        Ok(ranked.into_iter().map(|(_, id)| id).collect())
     }
 
     /// The newcomers whom an import invites. They come by their ids, so that the invitations and events of one batch
@@ -290,11 +326,11 @@ impl LoginStore<'_> {
     /// Deletes the user and their devices. Nobody can have those identities again, because they contain the user's id.
     pub(crate) fn delete_user(&self, user: UserId) -> Result<()> {
         self.debug_assert_locked(user);
+        self.forget_lines_of(user)?;
         for table in ["invitation", "outbox", "device"] {
             self.run(&format!("DELETE FROM {table} WHERE user = ?1"), &[&user])?;
         }
         self.forget_given_address(user)?;
-        self.forget_kept_devices(user)?;
         self.update_group_sizes(&[user], &[])?;
         self.run("DELETE FROM user WHERE id = ?1", &[&user])
     }
@@ -352,13 +388,6 @@ impl LoginStore<'_> {
         let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1 OR wrong_in_a_row > 0
                    UNION SELECT id FROM event JOIN user ON id = user WHERE at >= ?1";
         self.query_column(sql, &[&from])
-    }
-
-    /// The users who have had a device that was added from one that is now revoked or blocked.
-    pub(crate) fn users_with_revoked_parent(&self) -> Result<Vec<UserId>> {
-        let sql = "SELECT DISTINCT p.user FROM device p WHERE (p.state = 'revoked' OR p.listed_by != '[]')
-                   AND EXISTS (SELECT 1 FROM device c WHERE c.user = p.user AND c.added_by = p.identity)";
-        self.query_column(sql, &[])
     }
 
     pub(crate) fn save_device(&self, device: &DeviceRecord) -> Result<()> {

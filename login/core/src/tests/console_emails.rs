@@ -128,7 +128,7 @@ fn every_email_to_the_address_names_its_giver_and_ends_with_her_right() {
             .added_by;
         assert_eq!(invited_by.display_name(), BY_MAIL);
         assert_eq!(
-            invited_by.to_string().parse::<InvitedBy>().unwrap(),
+            invited_by.to_stored().parse::<InvitedBy>().unwrap(),
             invited_by
         );
 

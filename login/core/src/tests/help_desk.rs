@@ -59,7 +59,7 @@ fn the_device_names_the_member_who_invited_it() {
     let invited_by = fixture.login().devices(kim).unwrap().remove(0).added_by;
     assert_eq!(invited_by.display_name(), "console hedy");
     assert_eq!(
-        invited_by.to_string().parse::<InvitedBy>().unwrap(),
+        invited_by.to_stored().parse::<InvitedBy>().unwrap(),
         invited_by
     );
 }

@@ -144,7 +144,7 @@ fn revoking_a_device_before_or_after_its_move_revokes_both() {
         let named = if names_the_old { &phone } else { &next };
         fixture
             .login()
-            .remove_or_revoke(named.name.id(), DeviceEndReason::ReportedLost)
+            .remove_or_revoke(named.name.id(), DeviceEndReason::Lost)
             .unwrap();
         assert_refusal(
             fixture.type_pin(&next, RIGHT_PIN, SIGN_IN),

@@ -89,6 +89,8 @@ pub(super) struct ModelGrant {
     pub(super) is_password: bool,
     /// The member of the help desk who made it.
     pub(super) member: Option<usize>,
+    /// That member's device.
+    pub(super) made_on: Option<usize>,
     /// Whether that member made it as an administrator.
     pub(super) is_by_root: bool,
     /// When the PIN was typed.
@@ -258,40 +260,38 @@ impl AccessModel {
         }
     }
 
-    /// Revokes a lost device with its line. All devices here have the same label.
+    /// Revokes a lost device with its line. Another user's device in the line only loses what it did in the console.
     pub(super) fn revoke_line(&mut self, lost: usize, acting: Option<usize>) {
-        let ancestors = std::iter::successors(Some(lost), |one| self.devices[*one].parent);
-        let mut line =
-            Vec::from_iter(ancestors.filter(|one| {
-                self.heir(*one) == self.heir(lost) || !self.is_shown(self.heir(*one))
-            }));
-        for one in 0..self.devices.len() {
-            if Some(self.heir(one)) != acting
-                && line.iter().any(|member| self.is_child(one, *member))
-            {
+        let user = self.devices[lost].user;
+        let all = 0..self.devices.len();
+        let is_in_hand =
+            |one: &usize| self.is_shown(*one) && self.past_of(*one).all(|past| past != lost);
+        let in_hand = all.clone().filter(is_in_hand);
+        let in_hand = Vec::from_iter(in_hand.flat_map(|one| self.past_of(one)));
+        let acting = acting.filter(is_in_hand).into_iter();
+        let spared = Vec::from_iter(acting.flat_map(|one| self.past_of(one)));
+
+        let mut line = Vec::from_iter(std::iter::successors(Some(lost), |one| {
+            self.devices[*one].parent
+        }));
+        line.retain(|one| self.devices[*one].user == user && !in_hand.contains(one));
+        for one in all {
+            let descends = self.devices[one]
+                .parent
+                .is_some_and(|parent| line.contains(&parent));
+            if descends && !spared.contains(&one) {
                 line.push(one);
             }
         }
 
-        let moved = (0..self.devices.len()).filter(|one| {
-            !line.contains(one) && self.devices[*one].state != ModelDeviceState::Gone
-        });
-        let past_of_others = Vec::from_iter(moved.flat_map(|one| self.past_of(one)));
-        line.retain(|one| *one == lost || !past_of_others.contains(one));
-        line.into_iter().for_each(|one| self.revoke_device(one));
-    }
-
-    /// The device itself while it is shown, and otherwise the heir of the last device that it added.
-    fn heir(&self, number: usize) -> usize {
-        match (0..self.devices.len()).rfind(|one| self.is_child(*one, number)) {
-            Some(child) if !self.is_shown(number) => self.heir(child),
-            _ => number,
+        for one in line {
+            let owner = self.devices[one].user;
+            if owner == user {
+                self.revoke_device(one);
+            } else if self.devices[one].state == ModelDeviceState::Active {
+                self.end_grants(|grant| grant.member == Some(owner));
+            }
         }
-    }
-
-    fn is_child(&self, number: usize, parent: usize) -> bool {
-        let device = &self.devices[number];
-        device.parent == Some(parent) && device.state != ModelDeviceState::Gone
     }
 
     /// Revokes one device, with what it was before a move and has become by one.

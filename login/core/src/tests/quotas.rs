@@ -11,7 +11,7 @@ use crate::settings::RegisteredApp;
 use crate::{DAY, DeviceEndReason, HOUR, LoginRefusal, MINUTE, quotas};
 
 #[test]
-fn a_user_spends_ten_revocations_a_month_and_can_still_block_every_device() {
+fn each_loss_that_a_user_reports_goes_to_the_d_tas() {
     let fixture = LoginFixture::new();
     let phone = fixture.enrol(&fixture.invite("ann"));
     let owed = || fixture.login().statistics().unwrap().owed;
@@ -33,7 +33,7 @@ fn a_user_spends_ten_revocations_a_month_and_can_still_block_every_device() {
             LoginRefusal::Revoked,
         );
     }
-    assert_eq!((owed(), fixture.count_events("revoked-here")), (10, 2));
+    assert_eq!((owed(), fixture.count_events("revoked-here")), (12, 0));
     fixture
         .login()
         .revoke(&fixture.user("ann"), &[], DeviceEndReason::Lost)

@@ -1114,7 +1114,7 @@ impl ModelComparison {
         self.model.grants[grant].has_ended = true;
         self.model.devices.push(model::ModelDevice {
             user,
-            parent: self.model.grants[grant].device,
+            parent: (self.model.grants[grant].device).or(self.model.grants[grant].made_on),
             ..model::ModelDevice::default()
         });
         self.phones.push(phone);
@@ -1184,7 +1184,7 @@ impl ModelComparison {
             .unwrap();
     }
 
-    /// Somebody, if possible a member, opens the console. Returns that user and their token.
+    /// Somebody, if possible a member, opens the console. Returns their device and their token.
     fn open_console(&mut self, member: RecentIndex) -> Option<(usize, SecretText)> {
         let is_members = |one: &usize| {
             let groups = &self.model.users[self.model.devices[*one].user].groups;
@@ -1203,7 +1203,16 @@ impl ModelComparison {
             session,
             ..BrowserCookies::default()
         });
-        Some((self.model.devices[device].user, token))
+        Some((device, token))
+    }
+
+    /// The tests of stolen devices check when that is so.
+    fn needs_review(&self, device: usize) -> bool {
+        let name = &self.phones[device].name;
+        self.world
+            .login()
+            .needs_review(name.user(), name.id())
+            .unwrap()
     }
 
     fn administer(
@@ -1213,7 +1222,9 @@ impl ModelComparison {
         group: &'static str,
         joins: bool,
     ) -> Option<()> {
-        let (member, token) = self.open_console(member)?;
+        let (device, token) = self.open_console(member)?;
+        let member = self.model.devices[device].user;
+        let may_grant = !self.needs_review(device);
         let user_request = match joins {
             true => AdminUserRequest::Join(group.to_owned()),
             false => AdminUserRequest::Leave(group.to_owned()),
@@ -1230,7 +1241,10 @@ impl ModelComparison {
         );
         drop(login);
         let locks_out = member == user && group == ROOT && !joins;
-        expect(done, self.model.may_help(member, user, true) && !locks_out)?;
+        expect(
+            done,
+            may_grant && self.model.may_help(member, user, true) && !locks_out,
+        )?;
         let groups = &mut self.model.users[user].groups;
         groups.retain(|one| *one != group);
         groups.extend(joins.then_some(group));
@@ -1239,7 +1253,9 @@ impl ModelComparison {
     }
 
     fn help(&mut self, member: RecentIndex, user: usize, invites: bool) -> Option<()> {
-        let (member, token) = self.open_console(member)?;
+        let (device, token) = self.open_console(member)?;
+        let member = self.model.devices[device].user;
+        let may_grant = !self.needs_review(device);
         let change = if invites {
             HelpDeskChange::Invite { by_mail: false }
         } else {
@@ -1254,12 +1270,12 @@ impl ModelComparison {
             .model
             .may_help(member, user, self.model.is_root(member))
             && if invites {
-                self.model.is_enabled(user)
+                may_grant && self.model.is_enabled(user)
             } else {
                 member != user
             };
         match expect(done, may)? {
-            Some(made) => self.invited(user, Some(member), &made.url, made.expires),
+            Some(made) => self.invited(user, Some(device), &made.url, made.expires),
             None => self.model.disable(user, false),
         }
         Some(())
@@ -1377,12 +1393,14 @@ impl ModelComparison {
     }
 
     /// An invitation by an operator or a member replaces all others.
-    fn invited(&mut self, user: usize, member: Option<usize>, url: &SecretText, expires: Seconds) {
+    fn invited(&mut self, user: usize, made_on: Option<usize>, url: &SecretText, expires: Seconds) {
+        let member = made_on.map(|device| self.model.devices[device].user);
         self.model
             .end_grants(|grant| grant.is_invitation && grant.user == user);
         let grant = ModelGrant {
             user,
             member,
+            made_on,
             is_by_root: member.is_some_and(|member| self.model.is_root(member)),
             is_invitation: true,
             ..ModelGrant::default()

@@ -127,13 +127,20 @@ pub(super) fn execute(
             seen,
         } => context.run_blocking(|login| {
             let user = login.require_user(&name)?;
-            let warnings = match &request {
+            let was_invited = login.open_invitation(&user)?.is_some();
+            let mut warnings = match &request {
                 AdminUserRequest::Join(group) => {
                     login.group_warnings(std::slice::from_ref(group))?
                 }
                 _ => Vec::new(),
             };
             let user = login.administer_user(credentials, user.id, &request, seen.as_deref())?;
+            if was_invited && login.open_invitation(&user)?.is_none() {
+                warnings.push(format!(
+                    "this has cancelled the invitation of {}; invite them again",
+                    user.name
+                ));
+            }
             Ok(ConsoleAdminResponse::Changed(Box::new(
                 UserChangeResponse { user, warnings },
             )))

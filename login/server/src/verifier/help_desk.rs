@@ -6,15 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use login::help_desk::{HelpDeskChange, MemberCredentials, UserDetails};
-use login::ids::InvitedBy;
 use login::imports::ImportChanges;
+use login::invitations::Invitation;
 use login::settings::HelpDesk;
-use login::{Error, EventFilter, LoginRefusal, Result, Seconds, SecretText, UserFilter};
+use login::{
+    Error, EventFilter, LoginRefusal, Result, Seconds, SecretText, UserFilter, UserStatusFilter,
+};
 use serde::{Deserialize, Serialize};
 
 use super::administration;
 use super::operator::{self, LoginOperatorResponse, deliver_invitations};
-use super::state::VerifierServer;
+use super::state::{VerifierContext, VerifierServer};
 
 /// Room for an application with as many rules as it may have.
 pub(super) const MAX_REQUEST_LEN: usize = 2 << 20;
@@ -53,6 +55,11 @@ pub enum HelpDeskRequest {
         most: u32,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         filter: Option<EventFilter>,
+    },
+    /// Returns how many users a search finds on all its pages.
+    Count {
+        text: String,
+        only: Option<UserStatusFilter>,
     },
     /// Returns an [`operator::InvitationOutcome`].
     Add {
@@ -174,6 +181,10 @@ async fn execute(
             let receipt = context.run_blocking(|login| login.change_receipt(credentials))?;
             return Ok(LoginOperatorResponse::Receipt(receipt));
         }
+        HelpDeskRequest::Count { text, only } => {
+            let count = context.run_blocking(|login| login.count_users(&text, only))?;
+            return Ok(LoginOperatorResponse::Count(count));
+        }
         HelpDeskRequest::Status => operator::LoginOperatorRequest::Status,
         HelpDeskRequest::Days(count) => operator::LoginOperatorRequest::Days(count.min(MAX_ROWS)),
         HelpDeskRequest::Search {
@@ -218,26 +229,7 @@ async fn execute(
                 login.change_user_as_member(credentials, login.require_user(&name)?.id, &change)
             })?;
             if let Some(made) = made {
-                let is_own =
-                    matches!(made.invited_by, InvitedBy::Member { id, .. } if id == member.id);
-                return match deliver_invitations(
-                    context,
-                    (ImportChanges::default(), vec![made]),
-                    None,
-                )
-                .await?
-                {
-                    // The invitation bears the name of whoever gave the address, so only that mailbox may get it.
-                    LoginOperatorResponse::Outcome(sent)
-                        if !is_own && sent.invitations[0].mail_failed =>
-                    {
-                        Err(Error::Mistake(
-                            "the email could not be sent; try again, or invite with a QR code"
-                                .to_owned(),
-                        ))
-                    }
-                    answer => Ok(answer),
-                };
+                return deliver_to_user(context, made).await;
             }
 
             if matches!(change, HelpDeskChange::Revoke { .. }) {
@@ -248,4 +240,26 @@ async fn execute(
     };
 
     operator::execute(context, reading).await
+}
+
+async fn deliver_to_user(
+    context: &VerifierContext,
+    made: Invitation,
+) -> Result<LoginOperatorResponse> {
+    let user = made.user.id;
+    let invited_by = made.invited_by.clone();
+    let is_for_mailbox_only = made.is_for_mailbox_only;
+
+    match deliver_invitations(context, (ImportChanges::default(), vec![made]), None).await? {
+        LoginOperatorResponse::Outcome(sent)
+            if is_for_mailbox_only && sent.invitations[0].mail_failed =>
+        {
+            context.run_blocking(|login| login.cancel_invitation(user, &invited_by))?;
+            Err(Error::Mistake(
+                "the email could not be sent, and earlier invitations no longer work; try again, or invite with a QR code"
+                    .to_owned(),
+            ))
+        }
+        answer => Ok(answer),
+    }
 }

@@ -189,6 +189,7 @@ pub(super) enum LoginOperatorResponse {
     Status(VerifierStatus),
     Owner(UserView),
     Owners(Vec<UserView>),
+    Count(u32),
     Outcome(InvitationOutcome),
     Events(Vec<LoginEvent>),
     Days(Vec<DailyLoginCounts>),

@@ -205,7 +205,7 @@ pub(in crate::verifier) async fn execute(
         }
         LoginOperatorRequest::Keep { name, devices } => {
             change_user(context, &name, |login, user| {
-                login.keep_devices(user, &devices)
+                login.keep_devices(user, &devices, None)
             })?
         }
         LoginOperatorRequest::ToReview => {

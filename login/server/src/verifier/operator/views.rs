@@ -3,6 +3,8 @@
 use login::api::{DeviceView, SessionView};
 use login::app_registry::KnownApps;
 use login::imports::ImportChanges;
+use login::invitations::OpenInvitation;
+use login::lineage::DevicesEndingWith;
 use login::provenance::{EmailAddressSource, UserProvenance};
 use login::settings::RegisteredApp;
 use login::{LoginContext, Result, Seconds, SecretText, User};
@@ -42,6 +44,12 @@ pub struct UserView {
     /// Whether the help desk may enable the user. Only for a single user who is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disabled_by_help_desk: Option<bool>,
+    /// Only for a single user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invitation: Option<OpenInvitation>,
+    /// Only for a single user.
+    #[serde(default, skip_serializing_if = "DevicesEndingWith::is_empty")]
+    pub ending_with: DevicesEndingWith,
 }
 
 impl From<(User, Vec<DeviceView>)> for UserView {
@@ -53,6 +61,8 @@ impl From<(User, Vec<DeviceView>)> for UserView {
             provenance: None,
             sessions: None,
             disabled_by_help_desk: None,
+            invitation: None,
+            ending_with: DevicesEndingWith::new(),
         }
     }
 }
@@ -67,6 +77,8 @@ impl UserView {
             shares_address_with: login.users_sharing_address(&user)?,
             provenance: Some(login.provenance(&user)?),
             sessions: Some(login.sessions(user.id)?),
+            invitation: login.open_invitation(&user)?,
+            ending_with: login.devices_ending_with(user.id)?,
             user,
         })
     }
