@@ -9,7 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::full_disk::FullDisk;
 
-use super::holders::{DESTROY_OLD_SHARES, Holders, M, PEOPLE, key_flags, names};
+use super::holders::{AnswerSource, DESTROY_OLD_SHARES, Holders, M, PEOPLE, key_flags, names};
 use super::invariant::RestoreInputs;
 use super::machine::{Machine, log, printed, run, sh, succeeded};
 use super::steps::{Luck, Operation, Step};
@@ -33,7 +33,7 @@ pub(super) struct Model {
 }
 
 pub(super) struct History {
-    /// The operator's directory. All machines and people have their files below it.
+    /// All machines and people have their directories in this one.
     pub(super) top: PathBuf,
     pub(super) live: Machine,
     pub(super) holders: Holders,
@@ -52,11 +52,11 @@ pub(super) struct History {
 
 impl History {
     /// Initialises a D-TA with one customer, and sets up its off-site backup.
-    pub(super) fn begin(top: &Path) -> Self {
+    pub(super) fn begin(top: &Path, seed: u64) -> Self {
         let mut history = Self {
             top: top.to_owned(),
             live: Machine::new(top, "live"),
-            holders: Holders::new(top),
+            holders: Holders::new(top, seed),
             model: Model {
                 reshared_to: 1,
                 hsms: vec!["east".to_owned()],
@@ -89,35 +89,36 @@ impl History {
         let people = PEOPLE[..3].iter();
         let people = people.map(|name| {
             format!(
-                " --holder-pub keys/{name}.holder.pub {}",
+                " --holder-pub ../keys/{name}.holder.pub {}",
                 key_flags("keys", name)
             )
         });
         let init = format!(
-            "init east --root live --public-authority localhost:{} --softhsm --self-signed --yes --out dealt --m {M} {}",
+            "init east --root . --public-authority localhost:{} --softhsm --self-signed --yes --out dealt --m {M} {}",
             free_port(),
             String::from_iter(people)
         );
-        run(&self.top, &init, &[]).failed(WAITING);
+        run(&self.live.root, &init, &[]).failed(WAITING);
 
         // Other tests have the usual ports for monitoring.
         sh(
             &self.top,
-            "cp dealt/*.share kept; sed -i /^monitor_listen/d live/etc/dta/east/*.toml",
+            "sed -i /^monitor_listen/d live/etc/dta/east/*.toml",
         )
         .ok();
         self.live.start_hsm("east");
         self.start_authority();
         let _proxy = self.live.start_proxy();
-        run(&self.top, &init, &[]).ok();
+        run(&self.live.root, &init, &[]).ok();
         self.status = self.live.status();
     }
 
     pub(super) fn take(&mut self, step: Step) {
         log(&self.top, &format!("\n=== {step:?}"));
+        self.holders.step += 1;
         match step {
             Step::Run(operation, luck) => drop(self.operate(operation, luck)),
-            Step::Answer => self.holders.answer(&self.status["set"]),
+            Step::Answer => self.answer_reshare(),
             Step::Restart => self.restart(),
             Step::SwitchHsms => {
                 self.model.hsms.reverse();
@@ -210,6 +211,7 @@ impl History {
             }
             Luck::FailedSync => self.machine_disk.fail_syncs(),
         }
+        let shares = self.holders.shares();
         let output = self.live.dta_with(line, &environment);
         self.machine_disk.make_room();
         match luck {
@@ -224,7 +226,7 @@ impl History {
             Luck::Good | Luck::FailedSync => {}
         }
 
-        self.holders.obey(&printed(&output));
+        self.holders.obey(&printed(&output), &shares);
         self.refresh_status();
         output
     }
@@ -252,12 +254,15 @@ impl History {
     fn add_customer(&mut self, luck: Luck) -> CommandOutput {
         let name = format!("shop{}", self.counter);
         run(
-            &self.top,
-            &format!("request new-key --out keys/{name}.key"),
+            &self.top.join("keys"),
+            &format!("request new-key --out {name}.key"),
             &[],
         )
         .ok();
-        let output = self.run_with(&format!("customer add {name} --key keys/{name}.pub"), luck);
+        let output = self.run_with(
+            &format!("customer add {name} --key ../keys/{name}.pub"),
+            luck,
+        );
 
         if output.code == 0 {
             let _proxy = self.live.start_proxy();
@@ -289,8 +294,8 @@ impl History {
         sh(&self.top, "rm -rf state keys/seen").ok();
 
         succeeded(run(
-            &self.top,
-            "request server-share --config keys/customer.toml --raw",
+            &self.top.join("keys"),
+            "request server-share --config customer.toml --raw",
             &[],
         ))
     }
@@ -308,6 +313,18 @@ impl History {
         output
     }
 
+    /// Without `--yes`, a turn at the keyboard ends before the commit, which is a step of its own.
+    fn answer_reshare(&mut self) {
+        for (name, flags) in self.holders.reshare_turns(&self.status["set"]) {
+            match self.holders.source(name) {
+                AnswerSource::Keyboard => {
+                    drop(self.run_with(&format!("reshare {flags}"), Luck::Good))
+                }
+                AnswerSource::Directory => self.holders.answer_reshare(&self.live, name, &flags),
+            }
+        }
+    }
+
     fn replace_holder(&mut self, place: usize, luck: Luck) -> CommandOutput {
         let holders = names(&self.status["set"]);
         let leaver = holders[place].to_owned();
@@ -317,7 +334,7 @@ impl History {
             .unwrap();
 
         let output = self.reshare(
-            &format!("--remove {leaver} --add keys/{newcomer}.holder.pub"),
+            &format!("--remove {leaver} --add ../keys/{newcomer}.holder.pub"),
             luck,
         );
         // The last status may be older than this command, if the authority was killed.
@@ -335,9 +352,9 @@ impl History {
     fn add_hsm(&mut self, luck: Luck) -> CommandOutput {
         let name = format!("east-{}", self.counter);
         let setup = format!(
-            "setup {name} --root live --public-authority localhost:8444 --softhsm --self-signed"
+            "setup {name} --root . --public-authority localhost:8444 --softhsm --self-signed"
         );
-        run(&self.top, &setup, &[]).ok();
+        run(&self.live.root, &setup, &[]).ok();
         sh(
             &self.live.root,
             &format!("cd etc/dta/{name}; rm authority.toml proxy.toml"),
@@ -346,7 +363,7 @@ impl History {
         self.live.start_hsm(&name);
 
         let socket = format!("--hsm-socket {:?}", self.live.hsm_socket(&name));
-        let output = self.change_hsms(&format!("--add {socket}"), &format!("add {socket}"), luck);
+        let output = self.change_hsms("add", &socket, &socket, luck);
         self.model.hsms.push(name);
         if output.code == 0 {
             self.restart();
@@ -359,28 +376,80 @@ impl History {
         let name = self.member_hsms().pop().unwrap();
         let serial = self.hsm_status(&name).unwrap()["serial"].to_string();
 
-        let output = self.change_hsms(&format!("--remove {serial}"), "remove", luck);
+        let output = self.change_hsms("remove", &serial, "", luck);
         if output.code == 0 {
             self.model.hsms.retain(|other| *other != name);
         }
         output
     }
 
-    fn change_hsms(&mut self, plan_flags: &str, command: &str, luck: Luck) -> CommandOutput {
-        let plan = self.live.dta(&format!("hsm plan {plan_flags}"));
+    /// `verb` is `add` or `remove`. `hsm` names the HSM for the plan, and `socket` for the command that opens the change.
+    fn change_hsms(&mut self, verb: &str, hsm: &str, socket: &str, luck: Luck) -> CommandOutput {
+        let plan = self.live.dta(&format!("hsm plan --{verb} {hsm}"));
         if plan.code != 0 {
             return plan;
         }
+        fs::write(self.live.root.join("hsms.toml"), plan.stdout).unwrap();
 
-        fs::write(self.top.join("keys/hsms.toml"), plan.stdout).unwrap();
-        let signers = Holders::quorum_flags(&self.status["set"]);
-        self.run_with(
-            &format!(
-                "hsm {command} keys/hsms.toml --out hsms-{} {signers}",
-                self.counter
-            ),
-            luck,
-        )
+        let set = self.status["set"].clone();
+        let (present, remote): (Vec<_>, Vec<_>) = names(&set)
+            .into_iter()
+            .take(M)
+            .partition(|name| self.holders.source(name) == AnswerSource::Keyboard);
+        let signers = String::from_iter(present.iter().map(|name| key_flags("keys", name)));
+        let out = format!("--out hsms-{}", self.counter);
+        if remote.is_empty() {
+            return self.run_with(
+                &format!("hsm {verb} hsms.toml {socket} {out} {signers}"),
+                luck,
+            );
+        }
+
+        let opened = self.run_with(&format!("hsm {verb} hsms.toml {socket} --open"), Luck::Good);
+        if opened.code != 0 {
+            return opened;
+        }
+        let output = match self.submit_hsm_answers(verb, &remote) {
+            Err(refusal) => refusal,
+            Ok(()) if present.is_empty() => {
+                self.run_with(&format!("hsm {verb} --commit {out}"), luck)
+            }
+            Ok(()) => self.run_with(&format!("hsm {verb} hsms.toml {out} {signers}"), luck),
+        };
+
+        // An open change would keep every later one out until the next restart.
+        if output.code != 0 {
+            self.run_with(&format!("hsm {verb} --abort"), Luck::Good);
+        }
+        output
+    }
+
+    /// A holder must be able to answer. The authority may refuse, because an earlier step has broken its disk.
+    fn submit_hsm_answers(&self, verb: &str, remote: &[&str]) -> Result<(), CommandOutput> {
+        let operate = |flags: String| {
+            let output = self.live.dta(&format!("hsm {verb} {flags}"));
+            if output.code == 0 {
+                Ok(())
+            } else {
+                Err(output)
+            }
+        };
+
+        let request = self
+            .live
+            .root
+            .join(format!("hsms-{}-request.txt", self.counter));
+        operate(format!("--request --out {request:?}"))?;
+        for name in remote {
+            let answer = self.live.root.join(format!("{name}-hsms.txt"));
+            let flags = format!(
+                "--purpose hsm-{verb} --plan ../live/hsms.toml {}",
+                key_flags("keys", name)
+            );
+            self.holders.answer(&request, &flags, &answer).ok();
+            operate(format!("--submit {answer:?}"))?;
+        }
+        Ok(())
     }
 
     /// The connected HSMs that the D-TA lists as its own.
@@ -418,7 +487,7 @@ impl History {
         sh(&self.top, &edit).ok();
         self.start_authority();
 
-        if let Err(why) = self.holders.unlock(&self.live, "keys", &["kept"]) {
+        if let Err(why) = self.holders.unlock(&self.live, "keys", &["keys"]) {
             panic!("the live D-TA cannot be unlocked: {why}");
         }
         self.refresh_status();

@@ -45,8 +45,8 @@ impl History {
         let manifest = (&self.status["set"], self.member_hsms());
         let reports = (&self.model.copied, self.model.reshared_to);
 
-        let shares = sh(&self.top, "ls kept").ok();
-        let mut secrets = BTreeSet::from_iter(shares.lines().map(str::to_owned));
+        let shares = self.holders.shares();
+        let mut secrets = BTreeSet::from_iter(shares.iter().map(|it| it.display().to_string()));
         for hsm in &self.model.hsms {
             let epochs = self.live.seal_key_epochs(hsm);
             secrets.extend(epochs.iter().map(|epoch| format!("{hsm} {epoch}")));
@@ -58,11 +58,12 @@ impl History {
         }
     }
 
-    /// The machine is lost now. With one of its HSMs, each master key that was reported as copied issues the same share.
+    /// The machine is lost now, and the operator's directory with it. With one of its HSMs, each master key that was
+    /// reported as copied issues the same share.
     fn check_that_the_off_site_backup_restores(&self) {
         log(&self.top, "\n--- a restore from the off-site backup");
         let folder = self.off_site_disk().join("east");
-        let restored = match self.restore_with_any_hsm(&folder, &["kept"]) {
+        let restored = match self.restore_with_any_hsm(&folder, &["keys"]) {
             Ok(restored) => restored,
             Err(why) => panic!("the D-TA is lost with its machine: {why}"),
         };
@@ -95,7 +96,7 @@ impl History {
         }
 
         log(&self.top, "\n--- former holders try a backup of their time");
-        let attempt = self.restore_with_any_hsm(&self.top.join("stolen"), &["kept", "destroyed"]);
+        let attempt = self.restore_with_any_hsm(&self.top.join("stolen"), &["keys", "destroyed"]);
         assert!(
             attempt.is_err(),
             "former holders have opened a backup from before epoch {epoch}"
@@ -126,14 +127,14 @@ impl History {
         let mut machine = Machine::new(&self.top, "restored");
         self.live.clone_hsm(hsm, &machine);
 
-        let etc = "live/etc/dta/east";
+        let etc = "../live/etc/dta/east";
         let restore = format!(
-            "restore {folder:?} --root restored --yes --token-label dta-{hsm} --pin-file restored/pin \
+            "restore {folder:?} --root . --yes --token-label dta-{hsm} --pin-file pin \
              --tls-key {etc}/tls.key --tls-cert {etc}/tls.pem --ca-file {etc}/ca.pem"
         );
-        let mut output = run(&self.top, &restore, &[]);
+        let mut output = run(&machine.root, &restore, &[]);
         if output.code != WAITING && printed(&output).contains("--accept-older") {
-            output = run(&self.top, &format!("{restore} --accept-older"), &[]);
+            output = run(&machine.root, &format!("{restore} --accept-older"), &[]);
         }
         if !printed(&output).contains("the services are not running yet") {
             return Err(output.stderr);

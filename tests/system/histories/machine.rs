@@ -19,8 +19,7 @@ const COMMAND_LOG: &str = "commands.log";
 pub(super) type Environment<'a> = [(&'a str, &'a str)];
 
 pub(super) struct Machine {
-    /// The directory of the whole history. Commands run there.
-    top: PathBuf,
+    /// The operator works in this directory too, so the operator's files are lost with the machine.
     pub(super) root: PathBuf,
     authority: Option<ServerProcess>,
     /// Each `dta hsm`, by the name of its instance. Like devices, they outlive every kill.
@@ -34,7 +33,6 @@ impl Machine {
         let _ = fs::remove_dir_all(&root);
         fs::create_dir(&root).unwrap();
         Self {
-            top: top.to_owned(),
             root,
             authority: None,
             hsms: BTreeMap::new(),
@@ -48,19 +46,19 @@ impl Machine {
 
     pub(super) fn dta_with(&self, line: &str, environment: &Environment<'_>) -> CommandOutput {
         let line = format!("{line} --instance east --root {:?}", self.root);
-        run(&self.top, &line, environment)
+        run(&self.root, &line, environment)
     }
 
     /// What `dta status` says, which is null if the authority does not answer.
     pub(super) fn status(&self) -> Value {
         let line = format!("status east --json --root {:?}", self.root);
-        let output = command(&self.top, &line).output().unwrap();
+        let output = command(&self.root, &line).output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
     pub(super) fn start_hsm(&mut self, name: &str) {
         let config = self.root.join(format!("etc/dta/{name}/hsm.toml"));
-        let mut start = command(&self.top, &format!("hsm --config {config:?}"));
+        let mut start = command(&self.root, &format!("hsm --config {config:?}"));
         start.env("SOFTHSM2_CONF", config.with_file_name("softhsm2.conf"));
 
         let mut hsm = ServerProcess::start(start, &self.root.join(format!("{name}.log")));
@@ -74,7 +72,7 @@ impl Machine {
     pub(super) fn start_authority(&mut self, environment: &Environment<'_>) {
         self.kill_authority();
         let mut start = command(
-            &self.top,
+            &self.root,
             &format!("authority --config {:?}", self.config("authority")),
         );
         start.envs(environment.iter().copied());
@@ -94,10 +92,10 @@ impl Machine {
     /// The live machine and a restored one have the same port, so a proxy runs only while a customer needs it.
     pub(super) fn start_proxy(&self) -> ServerProcess {
         let config = self.config("proxy");
-        let start = command(&self.top, &format!("proxy --config {config:?}"));
+        let start = command(&self.root, &format!("proxy --config {config:?}"));
         let mut proxy = ServerProcess::start(start, &self.root.join("proxy.log"));
         proxy.wait_until("answering", || {
-            let mut ping = command(&self.top, &format!("ping proxy --config {config:?}"));
+            let mut ping = command(&self.root, &format!("ping proxy --config {config:?}"));
             ping.output().unwrap().status.success()
         });
         proxy
@@ -136,7 +134,7 @@ impl Machine {
             // The HSM answers only after it has finished a write that the copy may have caught halfway.
             hsm.token_info().unwrap();
             let compared = sh(
-                &self.top,
+                &self.root,
                 &format!("diff -r {ours}/{token} {theirs}/{token}"),
             );
             copied.code == 0 && compared.code == 0
@@ -144,26 +142,32 @@ impl Machine {
     }
 }
 
-/// Runs `dta` in a history's directory, and logs what it prints.
-pub(super) fn run(top: &Path, line: &str, environment: &Environment<'_>) -> CommandOutput {
-    let mut command = command(top, line);
+/// Runs `dta` in a machine's directory or the holders', and logs what it prints. These all lie side by side, so a path
+/// such as `../keys` means the same in each.
+pub(super) fn run(directory: &Path, line: &str, environment: &Environment<'_>) -> CommandOutput {
+    let mut command = command(directory, line);
     let output = CommandOutput::from(command.envs(environment.iter().copied()).output().unwrap());
     let CommandOutput {
         code,
         stdout,
         stderr,
     } = &output;
-    log(top, &format!("$ dta {line}\n{stdout}{stderr}[exit {code}]"));
+    let top = directory.parent().unwrap();
+    let place = directory.file_name().unwrap().display();
+    log(
+        top,
+        &format!("{place}$ dta {line}\n{stdout}{stderr}[exit {code}]"),
+    );
     output
 }
 
-fn command(top: &Path, line: &str) -> Command {
+fn command(directory: &Path, line: &str) -> Command {
     let program = std::env::var_os("DTA_TEST_PROGRAM");
     let mut command = Command::new(program.unwrap_or_else(|| process::dta().into()));
     command
         .args(line.into_arguments())
-        .current_dir(top)
-        .env("XDG_STATE_HOME", top.join("state"))
+        .current_dir(directory)
+        .env("XDG_STATE_HOME", directory.with_file_name("state"))
         .stdin(Stdio::null());
     command
 }

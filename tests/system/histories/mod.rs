@@ -4,6 +4,8 @@
 //! exactly what the program prints. After each step, the [invariant] must hold: **the off-site backup, the HSMs and the
 //! shares that the holders were told to keep restore the D-TA, and former holders open nothing.**
 //!
+//! In each unlock, reshare and change of HSMs, the seed also decides who comes to the keyboard and who answers from home.
+//!
 //! The long run takes 500 seeds, and any other run a sample of them.
 //! `DTA_TEST_HISTORIES=7` or `=100-199` chooses the seeds, and `DTA_TEST_PROGRAM` another `dta`. A seed fixes the steps.
 //! The authority also writes in the background, so a kill may come a little earlier or later in another run.
@@ -68,7 +70,7 @@ fn holds_for(seed: u64) -> bool {
     let directory = tempfile::tempdir_in("/dev/shm").unwrap();
     let mut taken = Vec::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let mut history = History::begin(directory.path());
+        let mut history = History::begin(directory.path(), seed);
         for step in steps::generate(seed) {
             taken.push(format!("{step:?}"));
             history.take(step);
