@@ -13,7 +13,6 @@ use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::change::{ChangePlan, ManifestChangeRequest};
 use operator_protocol::operator::OperatorOp;
-use operator_protocol::plan::Approvable;
 use serde_json::json;
 use wire::{Problem, ProblemType};
 
@@ -73,7 +72,6 @@ pub(super) fn run<C: ChangeCeremony>(change: &C) -> Result {
     };
     if !is_json() && C::missing(&open.progress).is_some() {
         C::show(&open.request, &open.progress);
-        cli_support::fingerprint::print_hash("plan      ", plan.hash().as_bytes());
     }
 
     if let Err(error) = collect(change, &mut open, &mut holders, is_new) {

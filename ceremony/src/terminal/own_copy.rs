@@ -19,7 +19,7 @@ use crate::keys::sharefile::{MAX_FILE_LEN, ShareFileName};
 const FOLDER: RequiredInput = RequiredInput {
     what: "a folder for the new share",
     remedy: "put the key file on a medium that the holder keeps and that can be written to, and pass it from there. Or \
-             let the holder answer elsewhere, with `dta answer --dir`",
+             let the holder answer elsewhere, with `dta answer FILE --dir DIR`",
 };
 
 /// Copies the first copy of each share among `files` into the folder of the holder's key file. Further copies are meant

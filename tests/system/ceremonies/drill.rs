@@ -250,7 +250,7 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
 
     // A drill by email ends with the same verdict, and does not wait for further holders.
     let by_email = "dta ceremony drill --remote-holders --backup forged.backup";
-    assert_contains(dta.sh(by_email).failed(6), "is waiting for");
+    assert_contains(dta.sh(by_email).failed(6), "has 0 of 2 shares");
     for number in [1, 2] {
         let holder = to_line(&at_the_table(
             &dta,

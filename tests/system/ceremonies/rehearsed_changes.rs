@@ -55,7 +55,7 @@ fn a_reshare_is_rehearsed_with_its_commands_and_the_d_ta_itself_is_not_touched()
         quiet.stderr.starts_with("note: All 2 shares are needed"),
         "{quiet:?}"
     );
-    assert!(!quiet.stderr.contains("REHEARSAL"), "{quiet:?}");
+    assert!(!quiet.stderr.contains("throw-away D-TA"), "{quiet:?}");
     assert!(quiet.ok().contains("\"rehearsed\":true"));
 }
 

@@ -331,7 +331,7 @@ pub fn assert_plain(screen: &str) {
         // The program does not control the length of a typed path.
         let line = line
             .rsplit_once(": ")
-            .filter(|_| line.starts_with("Share file"))
+            .filter(|_| line.starts_with("Share file") || line.starts_with("Key file ("))
             .map_or(line, |(question, _)| question);
         let is_listed_file =
             line.starts_with(' ') && [".share", ".holder"].iter().any(|end| line.ends_with(end));

@@ -459,7 +459,9 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
         .on_terminal_with("vt100", arguments, &environment);
     terminal.answer("Key file (", "erin.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("You sign a one-time key").agree();
+    terminal
+        .expect("You sign a one-time key")
+        .answer("[y/N]", "y");
     terminal.expect("Plug in your hardware key.");
     terminal
         .answer("PIN of the stick:", "0000")
@@ -467,7 +469,9 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
         .answer("PIN of the stick:", pin);
 
     // She stays at the keyboard for the request that has her share.
-    terminal.expect("You receive new share").agree();
+    terminal
+        .expect("You receive new share")
+        .answer("[y/N]", "y");
     terminal.answer("PIN:", "");
     // For the one-time key, and for the share file.
     for _ in 0..2 {

@@ -520,6 +520,9 @@ impl TurnsFixture {
                     Some((_, offered)) if offered.contains(".holder]") => String::new(),
                     _ => format!("{}.holder", next()),
                 },
+                "Share file, or paper (" => {
+                    self.share("out", &format!("domain-{}", unasked.as_ref().unwrap().0))
+                }
                 // The drill of a rehearsal opens throw-away shares, and signs nothing.
                 PASSPHRASE_FOR if shown.contains("Drill, as after a restart") => {
                     terminal.type_line("rehearsal").expect(PRACTISED_SHARE);
