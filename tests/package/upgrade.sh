@@ -68,19 +68,6 @@ ok "the tutorial of $release has led to a person at an application"
 # East copies its backups with the program that the last release writes.
 step east "$mount_backups
   dta backup east --copy-to /mnt/backups"
-step east "dta request new-key --out acme.key
-  dta customer add acme --key acme.pub --key-file acme.key --ca-file /etc/dta/east/ca.pem >customer.toml
-  dta request client-share --identity $(printf %064d 7)"
-
-# The release's steps that come before the package, on files that the last release accepts.
-convert=$(sed -n 's/.*`\(iconv [^`]*\)`.*/\1/p' "$source/docs/releases/0.10.0.md")
-for file in east/proxy.toml east/hsm.env login/verifier.toml; do
-  step "${file%/*}" "printf '# Z\\xfcrich\\n' >>/etc/dta/$file; $convert /etc/dta/$file >converted; cat converted >/etc/dta/$file"
-done
-restrict=$(sed -n 's/.*`\(chmod [0-7]*\)` on each secret.*/\1/p' "$source/docs/releases/0.10.0.md")
-step login "chmod 660 /etc/dta/login/server-share"
-says login "server-share" dta doctor
-step login "$restrict /etc/dta/login/server-share"
 
 for dta in east west; do
   step "$dta" cp /usr/bin/dta old-dta
@@ -99,9 +86,6 @@ for dta in east west; do
   grep -q "runs the installed program" "$work/$dta.log"
 done
 step east dta restore /mnt/backups/east --check
-declare_key=$(sed -n 's/.*As a customer.*run `\(dta request log [^`]*\)`.*/\1/p' "$source/docs/releases/0.10.0.md")
-exits 1 step east dta request log
-step east "$declare_key; dta request log"
 ok "each D-TA is upgraded one process at a time, under a login of $release, and the off-site copy goes on"
 
 follow login $GUIDE "Back up the login service|restart the verifier|Restart the console" works

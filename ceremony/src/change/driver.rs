@@ -321,10 +321,7 @@ pub(super) fn abandon<C: ChangeCeremony>(socket: &OperatorSocketArgs) -> bool {
 
 fn warn_about_leftover_keys(aborted: &ChangeAbortReply) {
     if let Some(left) = &aborted.keys_left {
-        let warning = format!(
-            "{left}. If M holders have signed, run a reshare. Until then, holders who use release 0.6.0 or earlier \
-             could still be made to send their shares to that HSM."
-        );
+        let warning = format!("{left}. If a commit has failed, run a reshare.");
         cli_support::terminal_io::print_diagnostic("warning: ", &warning);
     }
 }
