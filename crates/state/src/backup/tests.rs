@@ -348,7 +348,7 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "it was converted to Windows line endings",
         ),
         (
-            text.replacen("v1", "v5", 1),
+            text.replacen("v4", "v5", 1),
             "its backup format version is not 1, 2, 3 or 4",
         ),
         (

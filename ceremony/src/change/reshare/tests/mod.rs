@@ -236,7 +236,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
 }
 
 #[test]
-fn a_marked_id_must_pin_the_proposal_and_an_earlier_authoritys_unmarked_id_need_not() {
+fn a_proposals_set_id_must_pin_its_manifest() {
     let fixture = ReshareFixture::new((1, 1), (1, 1));
     let examined_with = |set_id: SetId| {
         let mut changed = fixture.reshare.proposal().clone();
