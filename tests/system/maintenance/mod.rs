@@ -195,7 +195,11 @@ impl DeployedMachine {
         self.servers = start(&self.root, &self.name, roles).into();
         if is_login {
             wait_for("the lists", || {
-                self.sh(&format!("dta status {VERIFIER}")).code == 0
+                let output = self.sh(&format!("dta status {VERIFIER} --json"));
+                let status: Value = output.stdout.parse().unwrap_or_default();
+                // After a restore, the sign-ins also wait for the operator.
+                let has_lists = status["waiting_for"].as_array().is_some_and(Vec::is_empty);
+                output.code == 0 || (has_lists && status["reason"] == "rolled-back")
             });
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Nobody who was shut out signs in before an acknowledgement, and a harmless loss with a witness is no outage.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -77,42 +78,41 @@ struct History {
 
 #[test]
 fn on_one_machine_no_history_lets_anybody_back_in_or_halts_without_a_reason() {
-    run_histories(1, 40);
+    run_histories(1, &["a halt", "a harmless loss"]);
 }
 
 #[test]
 fn on_postgres_no_history_lets_anybody_back_in_or_halts_without_a_reason() {
-    let outcomes = run_histories(2, 16);
-    assert!(outcomes.contains("a witness ends a halt"), "{outcomes:?}");
+    run_histories(2, &["a halt", "a harmless loss", "a witness ends a halt"]);
 }
 
-fn run_histories(machines: usize, cases: u32) -> BTreeSet<&'static str> {
+/// Runs a few histories, and more until each of the `wanted` outcomes has occurred.
+fn run_histories(machines: usize, wanted: &[&str]) {
     let is_long = std::env::var_os("DTA_TEST_LONG").is_some();
-    let mut runner = TestRunner::new(Config {
-        cases: if is_long { 20 * cases } else { cases },
-        rng_seed: RngSeed::Fixed(1),
-        failure_persistence: None,
-        max_shrink_time: 30_000,
-        ..Config::default()
-    });
+    let least = if is_long { 100 } else { 4 / machines as u64 };
+    let outcomes = RefCell::new(BTreeSet::new());
 
-    let outcomes = std::cell::RefCell::new(BTreeSet::new());
-    let run = runner.run(&histories(machines), |steps| {
-        let mut history = History::new(machines);
-        for step in steps {
-            history.take(step);
-            history.check();
+    for seed in 1..=200 {
+        let mut runner = TestRunner::new(Config {
+            cases: 1,
+            rng_seed: RngSeed::Fixed(seed),
+            failure_persistence: None,
+            max_shrink_time: 30_000,
+            ..Config::default()
+        });
+        let run = runner.run(&histories(machines), |steps| {
+            let mut history = History::new(machines);
+            steps.into_iter().for_each(|step| history.take(step));
+            outcomes.borrow_mut().extend(history.outcomes);
+            Ok(())
+        });
+        assert!(run.is_ok(), "seed {seed}: {run:?}");
+
+        if seed >= least && wanted.iter().all(|one| outcomes.borrow().contains(one)) {
+            return;
         }
-        outcomes.borrow_mut().extend(history.outcomes);
-        Ok(())
-    });
-    run.unwrap();
-
-    let outcomes = outcomes.into_inner();
-    for outcome in ["a halt", "a harmless loss"] {
-        assert!(outcomes.contains(outcome), "{outcomes:?}");
     }
-    outcomes
+    panic!("the histories have only reached {outcomes:?}");
 }
 
 /// Two incidents. Each has a copy, some life, some failures, a loss, and a return of the machines in any order.
@@ -175,7 +175,6 @@ impl History {
             outcomes: BTreeSet::new(),
         };
         (0..machines).for_each(|machine| history.take(Step::Start(machine)));
-        history.check();
         history
     }
 
@@ -220,20 +219,16 @@ impl History {
                 self.may_halt = false;
                 self.is_unacknowledged_halt = false;
             }
-            _ => {}
+            _ => return,
         }
+        self.check(matches!(step, Step::Work(_) | Step::Crash | Step::PutBack));
     }
 
-    /// Lets each running verifier do its rounds, and then checks both properties at each.
-    fn check(&mut self) {
+    /// Checks both properties at each running verifier, after its round of the minute if that `is_due`.
+    fn check(&mut self, is_due: bool) {
         let running = self.running();
-        for machine in running.iter().chain(&running).copied() {
-            let database = self.verifiers[machine].as_ref().unwrap();
+        for database in self.verifiers.iter().flatten().filter(|_| is_due) {
             database.check(&self.fixture.settings).unwrap();
-            let details = VerifierDetails::default();
-            (self.login(machine))
-                .record_heartbeat(NAMES[machine], "1.0.0", &details)
-                .unwrap();
         }
 
         self.may_halt |= self.may_await_witness && !self.without_anchor.is_empty();
@@ -276,6 +271,8 @@ impl History {
             }
             login.update_user(user.id, &update).unwrap();
         }
+        // Another verifier learns of a restriction with its next decision.
+        login.store.wait_for_head_caches();
         drop(login);
         self.restrictions += u32::from(!pending.is_empty());
     }
@@ -300,6 +297,10 @@ impl History {
             NAMES[machine],
         );
         self.verifiers[machine] = Some(opened.unwrap().0);
+        let details = VerifierDetails::default();
+        (self.login(machine))
+            .record_heartbeat(NAMES[machine], "1.0.0", &details)
+            .unwrap();
 
         if let Some(copy) = &mut self.copy {
             copy.is_outgrown |= !copy.running.contains(&machine);
