@@ -125,16 +125,25 @@ impl<'a> HoldersAtKeyboard<'a> {
             };
             open.submit(answer.text.as_bytes())?;
 
-            if !answer.needs_another {
-                self.key_files.extend(key.file().map(Path::to_owned));
-                if self.turn == HolderTurn::AtTerminal || !is_json() {
-                    for line in &answer.advice {
-                        print_wrapped("", line);
-                    }
-                    open.print_accepted(key.name());
+            let is_shown = self.turn == HolderTurn::AtTerminal || !is_json();
+            if answer.needs_another {
+                if is_shown {
+                    print_wrapped(
+                        "",
+                        "That answer counts, with any consent that you gave. A second request now brings your new share.",
+                    );
                 }
-                break;
+                continue;
             }
+
+            self.key_files.extend(key.file().map(Path::to_owned));
+            if is_shown {
+                for line in &answer.advice {
+                    print_wrapped("", line);
+                }
+                open.print_accepted(key.name());
+            }
+            break;
         }
         Ok(())
     }

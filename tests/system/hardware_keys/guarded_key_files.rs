@@ -224,6 +224,7 @@ fn the_seed_that_the_hardware_has_opened_is_gone_when_the_next_holder_is_called(
     terminal.expect("Share file: ");
 
     assert_no_trace_of(&gwen, &mut terminal, |terminal| {
+        terminal.expect("A second request").agree();
         terminal.answer("PIN:", "");
     });
 }

@@ -155,7 +155,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     let file = dta.share(1).file_name().unwrap().to_owned();
     let file = file.to_string_lossy();
     for shown in [
-        format!("it:\n  out/{file}\nCopy it onto your own medium"),
+        format!("it:\n  out/{file}\n  holders/{file}\nTake it with you"),
         format!("  unlock share 1 of serial-holder-1\n    out/{file}\n"),
     ] {
         assert!(stdout.contains(&shown), "{shown:?}: {stdout}");

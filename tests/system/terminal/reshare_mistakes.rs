@@ -130,7 +130,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     terminal.expect("try: use the share from the latest ceremony");
     // Without it she can only take her new share. She comes again when she has found the right one.
     terminal.answer("Share file, or paper (", "none");
-    terminal.expect("does not give your").agree();
+    terminal.expect("does not give your").answer("[y/N]", "y");
     terminal.answer("PIN:", "").answer("Press Enter", "");
     terminal.expect("Not answered yet: stale-holder-1.");
     sits_down(&mut terminal, 1);
