@@ -5,7 +5,7 @@ use rustix::process::Signal;
 
 use crate::common::clock::FakeClock;
 use crate::common::consent::assert_unanswered;
-use crate::common::login_instance::{ETC, LoginInstance, set_policy};
+use crate::common::login_instance::{ETC, LoginInstance};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::portal_client::TestPortalClient;
 use crate::common::process::{next_second, wait_for};
@@ -102,10 +102,8 @@ fn two_verifiers_on_postgres_take_new_keys_and_one_of_them_always_serves() {
             ["login.request", &dta.name].map(|name| instance.customer.arg(name));
         let accept =
             format!("dta customer accept {request} --ca-file ca.pem --yes >{answer}.answer");
-        set_policy(dta, "ip_ranges = ['127.0.0.0/8', '::1/128']");
-        let show = "dta customer policy show login-2";
-        let shown = dta.sh(&format!("dta customer suspend login; {accept}; {show}"));
-        assert_contains(shown.ok(), "127.0.0.0/8");
+        dta.sh(&format!("dta customer suspend login; {accept}"))
+            .ok();
     }
     let since = next_second();
     let change = &format!(

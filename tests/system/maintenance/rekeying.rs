@@ -361,8 +361,17 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
     let ask = "dta login request --new-keys --root . >../login.request; cat ../login.request";
     let early = login.sh(ask).ok();
     assert_eq!(login.sh(ask).ok(), early);
+
+    // The new customer keeps the old one's policy.
+    east.sh(
+        r#"dta customer policy show localhost | sed 's|^ip_ranges.*|ip_ranges = ["127.0.0.0/8", "::1/128"]|' >policy.toml
+        dta customer policy set localhost --file policy.toml"#,
+    )
+    .ok();
     east.answer();
     west.answer();
+    let policy = east.sh("dta customer policy show localhost-2").ok();
+    assert_output_contains(policy, "127.0.0.0/8");
 
     // The theft must be in a later second than the request.
     login
