@@ -35,7 +35,7 @@ assert.deepEqual(working('ada'), ['Own', 'Tablet']);
 assert.doesNotMatch(dta('user', 'list'), /to review/);
 await click(own, 'Continue');
 
-// "Replace" does the same.
+// "Replace" does the same. Own goes back to the phone too, and stays because it has issued the code.
 await addDevice(tablet, 'Thief');
 const next = await beginAdding(own, 'Next', PHONE);
 await click(next, 'Replace: Tablet');

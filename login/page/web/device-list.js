@@ -47,7 +47,7 @@ export function removalChoices(account, device, question, atHand) {
   const lost = checkbox(![account.device, atHand].includes(device.identity));
   const others = account.devices
     .filter(({ identity }) => account.ending_with[device.identity].includes(identity))
-    .map((other) => ({ other, box: checkbox(true) }));
+    .map((other) => ({ other, box: checkbox(other.identity !== atHand) }));
 
   const ticks = others.map(({ other, box }) =>
     tick(box, h('span', {}, t('remove.added', { label: other.label }), h('small', {}, origin(account, other)))),

@@ -85,12 +85,14 @@ fn however_a_person_uses_a_browser_that_ends_the_last_persons_sessions_there() {
 #[test]
 fn a_console_at_a_second_verifier_on_postgres_ends_a_stolen_device_and_lists_those_that_need_review()
  {
-    let instance = LoginInstance::prepare("https").with_postgres(true);
+    let mut instance = LoginInstance::prepare("https")
+        .with_postgres(true)
+        .running();
     instance.configure(
         "verifier",
         "help_desk = { group = 'desk', admin_group = 'root' }",
     );
-    let instance = instance.running();
+    instance.start_verifier();
     let second = LoginMachine::join(&instance, "two");
     let config = login_server::verifier::Config::read(&instance.path(&second.config("verifier")));
 
