@@ -1,7 +1,6 @@
 //! What a holder is shown of a session: who asks, for what, and what has changed.
 
 use base::plural::pluralise;
-use operator_protocol::fingerprint;
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::session::{SessionPurpose, log_restored_at};
 use operator_protocol::temporary_holder;
@@ -46,10 +45,6 @@ impl VerifiedSession<'_> {
 
         lines.extend([
             ReviewLine::detail("  authority ", session.authority_id),
-            ReviewLine::detail(
-                "            ",
-                fingerprint::from_hash(session.authority_id.as_bytes()),
-            ),
             ReviewLine::detail("  manifest  ", session.manifest_hash),
             ReviewLine::detail(
                 "  set       ",
