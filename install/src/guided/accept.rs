@@ -172,8 +172,11 @@ fn register(
     }
 
     // New keys make a new customer, which keeps the old one's limits. A run that stopped after it added the customer
-    // has left the default policy.
-    let default = CustomerPolicy::default();
+    // has left it with the policy that every new customer gets.
+    let default = CustomerPolicy {
+        permit_window_days: PermitWindow::FOR_NEW_CUSTOMERS,
+        ..CustomerPolicy::default()
+    };
     let mut inherited = None;
     if in_force.as_ref().is_none_or(|policy| *policy == default)
         && let Some(old) = find_predecessor(&customers, &name, request, instance)
