@@ -237,7 +237,7 @@ impl LoginContext<'_> {
             unnoted.extend((!self.store.is_any_spent(&note, self.now)?).then_some(request));
         }
 
-        let mut is_from_downtime = false;
+        let mut is_forgotten = false;
         let unknown = self.update_comparison(|comparison| {
             if comparison.cursors.get(name) != before.as_ref() {
                 return Ok(None);
@@ -273,7 +273,7 @@ impl LoginContext<'_> {
                     }
                     Some(since) if request.signed_after < *since => {}
                     Some(_) => {
-                        is_from_downtime |= self.was_down_at(request.at)?;
+                        is_forgotten |= self.suggests_snapshot(request, findings)?;
                         match may_be_own && !request.is_critical {
                             true => findings.cannot_tell_at = Some(self.now),
                             false => {
@@ -296,7 +296,7 @@ impl LoginContext<'_> {
             Ok(Some(comparison.findings.found - found))
         })?;
 
-        if is_from_downtime {
+        if is_forgotten {
             self.contradict_downtime(page.dta, || {
                 self.update_comparison(|comparison| {
                     for request in &mut comparison.findings.unknown {
@@ -347,6 +347,20 @@ impl LoginContext<'_> {
             self.ensure_admin_with_fresh_pin(credentials)?;
             self.acknowledge(last)
         })
+    }
+
+    /// Whether the request is from a verifier's downtime, and no copy of the key was known to be in use before that.
+    fn suggests_snapshot(
+        &self,
+        request: &LoggedDtaRequest,
+        findings: &DtaLogFindings,
+    ) -> Result<bool> {
+        for earlier in &findings.unknown {
+            if earlier.at < request.at && !earlier.may_be_own && !self.was_down_at(earlier.at)? {
+                return Ok(false);
+            }
+        }
+        self.was_down_at(request.at)
     }
 
     fn report_unknown(

@@ -120,6 +120,17 @@ fn requests_at_two_d_tas_from_the_time_before_a_start_halt_the_sign_ins() {
     let unknown = fixture.login().log_findings().unwrap().unknown;
     let may_be_own = Vec::from_iter(unknown.iter().map(|one| one.may_be_own));
     assert_eq!(may_be_own, [true, true, false, true]);
+
+    // The fourth request has shown that a copy of the key is in use, which explains later ones.
+    fixture.login().acknowledge_rollback(halt).unwrap();
+    fixture.advance_clock(100);
+    let later = [("one", 5), ("two", 6)].map(|(dta, nonce)| (dta, request(&fixture, nonce, OWN)));
+    fixture.advance_clock(100);
+    fixture.restart().unwrap();
+    for (dta, request) in later {
+        assert_eq!(compare_at(&fixture, dta, dta, vec![request]), 1);
+    }
+    assert_eq!(fixture.login().halting_alarm().unwrap(), None);
 }
 
 #[test]

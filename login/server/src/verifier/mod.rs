@@ -164,6 +164,8 @@ async fn serve(
         reason = "the others find out by themselves, and the next start replays the log"
     )]
     let _ = verifier.context("").run_blocking(|login| {
+        // The next start must know until when this one ran, or it could take the last minute for a lost one.
+        verifier.send_heartbeat(login)?;
         login.deregister_verifier(&verifier.name)?;
         verifier.database.truncate_wal()
     });
