@@ -34,8 +34,8 @@ fn a_missing_holder_ends_the_ceremony_and_everything_is_taken_back() {
         aftermath.iter().all(|line| line.starts_with("removed: ")),
         "{aftermath:#?}"
     );
-    // One share, the seal key, the node key, and both directories.
-    assert_eq!(aftermath.len(), 5, "{aftermath:#?}");
+    // One share in two places, the seal key, the node key, and both directories.
+    assert_eq!(aftermath.len(), 6, "{aftermath:#?}");
     assert_eq!(
         aftermath
             .iter()

@@ -17,7 +17,7 @@ fn kill_at_each(system_call: &str) {
 
     for call in 1.. {
         let epoch = call + 1;
-        let change = ["--remove heir", "--add heir.holder.pub"][call % 2];
+        let change = ["--remove heir --m 1", "--add heir.holder.pub"][call % 2];
         let reshare = format!("reshare east --root . --yes {change} {people}");
         let first = east.sh(&format!(
             "cp var/backups/dta/east/last-backup earlier-backup

@@ -284,7 +284,10 @@ fn flags_for_another_change_do_not_succeed_by_finishing_the_earlier_one() {
     let refused = east.sh(&format!(": >../broken-at; {next}")).failed(6);
     assert_output_contains(refused, "the change that these flags name has not begun");
     assert_epoch_and_old_keys(&east, 2, 0);
-    assert_output_contains(east.sh(next).failed(UNANSWERED), "waiting for holders");
+    assert_output_contains(
+        east.sh(next).failed(UNANSWERED),
+        "not enough holders have answered",
+    );
 }
 
 #[test]
