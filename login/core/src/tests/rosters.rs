@@ -879,11 +879,7 @@ fn an_entry_that_has_lost_letters_is_skipped_with_the_remedy() {
             "question marks",
         ),
         ("name,full_name\njo,JÃ¶rg\n".as_bytes(), "was corrupted"),
-        // The first cell's last byte reads as a soft hyphen and is trimmed, so only the others show the damage.
-        (
-            "name,groups\njo,å–¶æ¥\u{ad}\nkim,BÃ¼ro\nlu,BÃ¼ro\n".as_bytes(),
-            "line 2: the column",
-        ),
+        ("name,groups\njo,å–¶æ¥\u{ad}\n".as_bytes(), "was corrupted"),
         ("name,groups\njo,B\u{fffd}ro\n".as_bytes(), "was corrupted"),
     ] {
         let message = read(list, None).unwrap_err().concat();

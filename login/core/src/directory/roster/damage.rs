@@ -86,12 +86,22 @@ fn is_misread_utf_8(text: &str) -> bool {
     }
 
     let (bytes, _, has_other_letters) = WINDOWS_1252.encode(text);
-    let (Ok(decoded), false) = (str::from_utf8(&bytes), has_other_letters) else {
+    if has_other_letters {
         return false;
-    };
+    }
 
-    let padded = Vec::from_iter(format!(" {decoded} ").chars());
-    (padded.windows(3)).any(|three| fits_its_word(three[1], [three[0], three[2]]))
+    // The last byte may have read as a blank or a soft hyphen, which was trimmed.
+    [&[][..], &[0xa0], &[0xad]].into_iter().any(|trimmed| {
+        let Ok(decoded) = String::from_utf8([&*bytes, trimmed].concat()) else {
+            return false;
+        };
+        let padded = Vec::from_iter(format!(" {decoded} ").chars());
+        let mut fits =
+            (padded.windows(3)).map(|three| fits_its_word(three[1], [three[0], three[2]]));
+
+        // A letter that was completed by a guess must fit, and proves nothing by itself.
+        (trimmed.is_empty() || fits.next_back() == Some(true)) && fits.any(|fits| fits)
+    })
 }
 
 /// Whether somebody may have written this character beyond ASCII between these neighbours. Clean text can be valid UTF-8
