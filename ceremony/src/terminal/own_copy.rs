@@ -6,15 +6,15 @@
 
 use std::path::{Path, PathBuf};
 
+use base::Result;
 use base::error::{error_chain, failed};
 use base::files::low_level::parent_directory;
 use base::files::{self, DraftFile, FileError};
-use base::{Error, Result};
 use cli_support::terminal_io::{self, RequiredInput};
 
 use super::{HolderTurn, PrompterError, prompts};
 use crate::keys::HolderSecrets;
-use crate::keys::sharefile::{MAX_FILE_LEN, ShareFileName};
+use crate::keys::sharefile::{self, MAX_FILE_LEN, ShareFileName};
 
 const FOLDER: RequiredInput = RequiredInput {
     what: "a folder for the new share",
@@ -38,7 +38,8 @@ pub(crate) fn save_beside_key(
     };
 
     for file in files.iter().filter(|file| is_first_copy(file)) {
-        let mut outcome = folder_of(key_file).and_then(|folder| copy_into(&folder, file, saved));
+        let mut outcome =
+            folder_of(key_file).and_then(|folder| copy_into(&folder, file, key, saved));
         while let Err(error) = outcome {
             let error = error.context(format!("the new share of {} is not saved yet", key.name()));
             if turn != HolderTurn::AtTerminal {
@@ -49,7 +50,7 @@ pub(crate) fn save_beside_key(
                 &error_chain(&error),
                 Some("make your medium writable, or plug in another one that you will keep"),
             );
-            outcome = copy_into(&ask_for_folder()?, file, saved);
+            outcome = copy_into(&ask_for_folder()?, file, key, saved);
         }
     }
     Ok(())
@@ -85,25 +86,32 @@ fn ask_for_folder() -> Result<PathBuf, PrompterError> {
 }
 
 /// `file` has been decrypted and compared already, so equal bytes prove the copy without another PIN or touch.
-fn copy_into(folder: &Path, file: &Path, saved: &mut Vec<PathBuf>) -> Result {
+fn copy_into(folder: &Path, file: &Path, key: &HolderSecrets, saved: &mut Vec<PathBuf>) -> Result {
     let contents = files::read(file, MAX_FILE_LEN)?;
     let copy = folder.join(file.file_name().unwrap_or_default());
 
     // Root may lead the ceremony, and the holder must be able to read the file.
-    let is_new = files::ensure_absent(&copy).is_ok();
-    if is_new {
-        DraftFile::for_directory_owner(&copy, &contents)?.create()?;
+    let draft = || DraftFile::for_directory_owner(&copy, &contents);
+    if files::ensure_absent(&copy).is_ok() {
+        draft()?.create()?;
         saved.push(copy.clone());
+    } else if files::read(&copy, MAX_FILE_LEN)? != contents {
+        // A holder whose answer got lost takes her turn again, and the PIN that she has just chosen must be the one that
+        // counts. The operator chooses a file's name, so only the content proves that no other share is overwritten.
+        let header = |file| sharefile::decrypt_file(file, key).map(|share| share.header());
+        if header(&copy).ok() != Some(header(file)?) {
+            return Err(FileError::Exists(copy).into());
+        }
+        draft()?.replace()?;
     }
 
     // Read from the medium, not from the page cache.
     files::drop_page_cache(&copy);
     match files::read(&copy, MAX_FILE_LEN)? == contents {
         true => Ok(()),
-        false if is_new => Err(failed(format!(
+        false => Err(failed(format!(
             "{} does not read back as it was written",
             copy.display()
         ))),
-        false => Err(Error::from(FileError::Exists(copy))),
     }
 }

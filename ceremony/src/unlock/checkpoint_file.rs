@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, FileError, FileVisibility};
+use base::files::{self, DraftFile, FileError};
 use holder::session::HolderCheckpointFile;
 
 use super::checkpoint_history;
@@ -109,11 +109,11 @@ impl HolderCheckpointStore {
         path: &Path,
         seen: &HolderCheckpointFile,
     ) -> Result<(), HolderCheckpointFileError> {
-        files::replace(path, &seen.to_json(), FileVisibility::Secret)?;
+        replace(path, &seen.to_json())?;
 
         let beside = path.with_added_extension(DEALT_EXTENSION);
         if beside.exists() || seen.has_dealt() {
-            files::replace(&beside, &seen.to_dealt_json(), FileVisibility::Secret)?;
+            replace(&beside, &seen.to_dealt_json())?;
         }
         Ok(())
     }
@@ -136,6 +136,11 @@ impl HolderCheckpointStore {
             None => save(&self.beside_key),
         }
     }
+}
+
+/// Root may lead a ceremony, and the holder must still be able to read her files when she answers from home.
+pub(super) fn replace(path: &Path, contents: &[u8]) -> Result<(), FileError> {
+    DraftFile::for_directory_owner(path, contents)?.replace()
 }
 
 fn read(

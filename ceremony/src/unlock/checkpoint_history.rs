@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use base::files::{self, FileVisibility};
+use base::files;
 use operator_protocol::session::log_restored_at;
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint_file::HolderCheckpointFileError;
+use super::checkpoint_file::{self, HolderCheckpointFileError};
 
 /// The size limit of the file, in bytes: room for 50,000 unlocks.
 pub const MAX_FILE_LEN: u64 = 16 << 20;
@@ -64,7 +64,7 @@ pub(super) fn extend<'a>(
     }
 
     if text.len() > length {
-        files::replace(&path, text.as_bytes(), FileVisibility::Secret)?;
+        checkpoint_file::replace(&path, text.as_bytes())?;
     }
     Ok(())
 }

@@ -103,6 +103,30 @@ fn the_holders_media_have_every_new_share_before_it_counts() {
     let unlock = "rm -r reshare; dta lock
         dta unlock --share stick/*-2-1-1.share --holder-key stick/*.holder --passphrase-file passphrase";
     assert_contains(dta.sh(unlock).ok(), "\nunlocked");
+
+    // Her answer gets lost, so she takes her turn again in another directory. Root writes to her stick both times.
+    dta.sh(
+        "sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml >again.toml
+         dta ceremony reshare again.toml --open; dta ceremony reshare --request --out request.txt
+         chown -R 61001 stick",
+    )
+    .ok();
+    let answer_in = |directory: &str| {
+        dta.sh(&format!(
+            "mkdir {directory}; cd {directory}
+             dta answer ../request.txt --purpose reshare --plan ../again.toml --holder-key ../stick/*.holder \
+             --passphrase-file ../passphrase"
+        ))
+    };
+    answer_in("first").ok();
+    answer_in("second").ok();
+    dta.sh("cmp second/*.share stick/*-3-1-1.share").ok();
+    assert_eq!(dta.sh("find stick ! -user 61001").ok(), "");
+
+    // Another share under that name is never overwritten.
+    dta.sh("cp stick/*-2-1-1.share stick/*-3-1-1.share").ok();
+    assert_contains(answer_in("third").failed(6), "already exists");
+    dta.sh("cmp stick/*-2-1-1.share stick/*-3-1-1.share").ok();
 }
 
 #[test]
