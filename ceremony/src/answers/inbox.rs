@@ -130,7 +130,10 @@ impl WantedDocument<'_> {
     ) -> bool {
         let is_approval = self.kind == ArmourKind::Approval;
         match (error, self.session) {
-            (ArmourError::OtherKind { found, .. }, _) if !is_approval => found.ends_with("answer"),
+            // An answer that is older than the request is left from an earlier ceremony.
+            (ArmourError::OtherKind { found, .. }, session) if !is_approval => {
+                found.ends_with("answer") && session.is_none_or(|it| is_newer(path, it.created))
+            }
             _ if is_named_so => true,
             // A compressed document does not show its text, so each one counts that has arrived since the request.
             (ArmourError::NotText(NotPlainText::Document(_)), Some(session))

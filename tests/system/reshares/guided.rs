@@ -322,6 +322,7 @@ fn damaged_repeated_and_foreign_files_do_not_count_and_hold_nothing_up() {
           { echo '<html>'; sed 's/$/<br>/' ../three.txt; } >RE.htm
           tail -n 3 ../three.txt >end.txt; sed 's/RESHARE/SESSION/' ../three.txt >unlock.txt
           cp ../three.txt .three; touch Answer.txt; mkdir answers; echo hello >notes.txt
+          cp unlock.txt last-night.txt; touch -d 2001-01-01 last-night.txt
           cd ..; reshare --yes",
         WAITING,
     );
@@ -337,7 +338,13 @@ fn damaged_repeated_and_foreign_files_do_not_count_and_hold_nothing_up() {
     ] {
         assert_contains(&waiting, &format!("not counted: {line}"));
     }
-    for other in ["handbook.pdf", "notes.txt", "east-reshare-2", "plan.toml"] {
+    for other in [
+        "handbook.pdf",
+        "notes.txt",
+        "last-night.txt",
+        "east-reshare-2",
+        "plan.toml",
+    ] {
         assert!(
             !waiting.contains(&format!("not counted: {other}")),
             "{waiting}"
