@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use base::error::failed;
 use base::files;
+use base::plural::pluralise;
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{Question, confirm, is_interactive};
 use cli_support::output;
@@ -382,18 +383,29 @@ fn dispatch(verifier_args: &VerifierArgs, command: UserSubcommand) -> Result {
             replaced,
             keep,
             all: _,
-        } if replaced || devices.is_empty() => call_for_user(LoginOperatorRequest::Revoke {
-            name,
-            devices,
-            lost: !replaced,
-            keep,
-        }),
-        UserSubcommand::Revoke {
-            name,
-            devices,
-            keep,
-            ..
-        } => revoke_lost(verifier_args, name, devices, keep),
+        } => {
+            if replaced || devices.is_empty() {
+                call_for_user(LoginOperatorRequest::Revoke {
+                    name,
+                    devices,
+                    lost: !replaced,
+                    keep,
+                })?;
+            } else {
+                revoke_lost(verifier_args, name, devices, keep)?;
+            }
+
+            // A thief may still be signed in as somebody whom he has invited in the console.
+            let to_review: Vec<UserView> =
+                call_verifier(&verifier_args.config()?, &LoginOperatorRequest::ToReview)?;
+            if !to_review.is_empty() {
+                eprintln!(
+                    "A device that may be a thief's still works for {}. `dta user list` marks each with `to review`.",
+                    pluralise(to_review.len(), "user")
+                );
+            }
+            Ok(())
+        }
         UserSubcommand::Keep { name, devices } => {
             call_for_user(LoginOperatorRequest::Keep { name, devices })
         }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout } from 'node:timers/promises';
 import { addDevice, choosePin, confirm } from './adding.js';
-import { DESK, member, user } from './desk.js';
+import { DESK, member, said, user } from './desk.js';
 import { PHONE, browser, click, device, dta, examine, sees } from './stage.js';
 
 /** @param {(device: { state: string, needs_review: boolean }) => boolean} isWanted @returns {string[]} */
@@ -37,6 +37,7 @@ dta('request', 'revoke', '--config', 'customer.toml', '--identity', identity, '-
 await addDevice(laptop, 'Unrelated');
 while (!isDegraded()) await setTimeout(100);
 assert.match(dta('user', 'list'), /kim +to review/);
+assert.match(said('user', 'revoke', 'kim', 'Unrelated'), /may be a thief's still works for 1 user\./);
 
 await hana.goto(DESK);
 await sees(hana, 'was added from a revoked one');

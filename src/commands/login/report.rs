@@ -133,7 +133,7 @@ pub(crate) fn print_user(
         }
         if device.needs_review {
             println!(
-                "          added from a revoked device: revoke it, or `dta user keep` it if its owner knows it"
+                "          goes back to a revoked device: revoke it, or `dta user keep` it if its owner knows it"
             );
         }
     }

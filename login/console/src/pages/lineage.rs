@@ -19,7 +19,7 @@ impl PageContext<'_> {
         let line = user_view.ending_with.get(&lost.identity);
         let is_in_line = |one: &&DeviceView| line.is_some_and(|line| line.contains(&one.identity));
         html! {
-            @if line.is_some() {
+            @if line.is_some_and(|line| !line.is_empty()) {
                 p {
                     "If it is lost or stolen, these devices are revoked too. Each goes back to it, or to a device that "
                     "has ended and that it came from. A thief may have ended that one to hide it. "
@@ -32,6 +32,9 @@ impl PageContext<'_> {
                     input type="checkbox" name={ "keep-" (device.identity.to_string()) } value=(device.identity.to_string());
                     span { "Keep “" (device.label) "”" small { (origin(device, user_view)) } }
                 }
+            }
+            @if self.is_admin && line.is_some() {
+                p { "If this user has invited others in the console, their devices may then need review, and so may yours." }
             }
         }
     }

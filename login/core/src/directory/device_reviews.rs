@@ -105,16 +105,16 @@ impl LoginContext<'_> {
             .extend(self.store.device_keepers(&invitees)?);
         let line = lineage.descendants(revoked, acting);
 
+        // An invitation from such a device would enrol one that nobody doubts, even if a thief has removed the device.
+        devices.retain(|one| line.contains(&one.identity) && one.enrolled_at >= since);
+        for few in devices.chunks(KEYS_PER_STATEMENT) {
+            self.end_console_grants(&Vec::from_iter(few.iter().map(|one| one.user)))?;
+        }
+
         // A D-TA can free a device that it blocks, so its list does not count here.
-        devices.retain(|one| {
-            line.contains(&one.identity)
-                && one.state.is_shown_to_owner()
-                && one.enrolled_at >= since
-        });
+        devices.retain(|one| one.state.is_shown_to_owner());
         for few in devices.chunks(KEYS_PER_STATEMENT) {
             self.store.record_doubted(few)?;
-            // An invitation that such a device has made would otherwise enrol one that nobody doubts.
-            self.end_console_grants(&Vec::from_iter(few.iter().map(|one| one.user)))?;
         }
         Ok(())
     }

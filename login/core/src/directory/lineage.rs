@@ -11,7 +11,7 @@ use std::iter::successors;
 use crate::access::ConsoleMember;
 use crate::api::DeviceView;
 use crate::ids::{DeviceId, UserId};
-use crate::records::{DeviceKeepers, DeviceRecord};
+use crate::records::{DeviceKeepers, DeviceRecord, DeviceState};
 use crate::{LoginContext, Result};
 
 /// For a device, the others that its owner still has and would lose with it, oldest first.
@@ -53,13 +53,19 @@ impl LoginContext<'_> {
         Ok(lineage)
     }
 
-    /// Has an entry for each of the user's devices, working or not, whose loss would end others.
+    /// Has an entry for each of the user's devices, working or not, whose loss would end others. Until it is revoked,
+    /// one whose line has acted in the console has an entry too, since other users' devices may be in that line.
     pub fn devices_ending_with(&self, user: UserId) -> Result<DevicesEndingWith> {
         let lineage = self.lineage(user)?;
+        let console_devices = self.store.console_devices()?;
+
         let mut ending_with = DevicesEndingWith::new();
         for device in &lineage.devices {
             let others = lineage.ending_with(device.identity, None);
-            if !others.is_empty() {
+            let line = lineage.line(device.identity, None);
+            let may_have_invited = device.state != DeviceState::Revoked
+                && line.iter().any(|one| console_devices.contains_key(one));
+            if !others.is_empty() || may_have_invited {
                 ending_with.insert(device.identity, others);
             }
         }

@@ -63,16 +63,18 @@ impl LoginContext<'_> {
     ) -> Result<()> {
         self.with_user_lock(user.id, |_| {
             let all = self.devices(user.id)?;
+            let ending_with = match reason {
+                DeviceEndReason::Replaced => DevicesEndingWith::new(),
+                DeviceEndReason::Lost => self.devices_ending_with(user.id)?,
+            };
             let chosen = if wanted.is_empty() {
                 self.withdraw_invitations(user.id)?;
                 all.iter()
-                    .filter(|one| may_end(one))
+                    .filter(|one| may_end(one) || ending_with.contains_key(&one.identity))
                     .map(|one| one.identity)
                     .collect()
-            } else if reason == DeviceEndReason::Replaced {
-                find_devices(user, &all, wanted)?
             } else {
-                find_lost_devices(user, &all, &self.devices_ending_with(user.id)?, wanted)?
+                find_lost_devices(user, &all, &ending_with, wanted)?
             };
 
             let kept = &find_devices(user, &all, keep)?;

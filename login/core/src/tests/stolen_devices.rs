@@ -443,6 +443,32 @@ fn another_users_device_from_a_lost_one_needs_review_and_grants_nothing_until_it
 }
 
 #[test]
+fn a_thief_who_removes_the_devices_that_he_has_used_in_the_console_hides_nothing() {
+    for wanted in [&["phone".to_owned()][..], &[]] {
+        let fixture = full_instance();
+        let phone = fixture.first_device("phone");
+        for name in ["ann", "bob", "cy"] {
+            fixture.join_administrators(name);
+        }
+        let bob = fixture.invite_from(&phone, "bob", "removed").unwrap();
+        fixture.invite_from(&phone, "cy", "doubted").unwrap();
+        let invite = HelpDeskChange::Invite { by_mail: false };
+        let stocked = fixture.at_console(&bob, "cy", &invite).unwrap().unwrap();
+        for device in [&phone, &bob] {
+            (fixture.remove_at(device, device.name.id(), false, &[])).unwrap();
+        }
+
+        let (login, ann) = (fixture.login(), fixture.user("ann"));
+        login.revoke(&ann, wanted, DeviceEndReason::Lost).unwrap();
+        assert_eq!(fixture.to_review(), ["doubted"]);
+        assert_refusal(
+            fixture.claim(&code_in(&stocked.url)),
+            LoginRefusal::UnknownCode,
+        );
+    }
+}
+
+#[test]
 fn only_the_database_has_a_members_device_and_an_earlier_row_has_none() {
     let earlier = format!("app:console/mail:{}:a: b", "1".repeat(32));
     let device = "2".repeat(64);
