@@ -197,6 +197,7 @@ impl Deployment {
         let findings = self.instance.run("doctor --root .").stdout;
         let findings = Vec::from_iter(findings.split_whitespace()).join(" ");
         assert!(findings.contains("nobody can sign in"), "{findings}");
+        assert!(!findings.contains("other verifier"), "{findings}");
 
         self.instance.run("login acknowledge --yes").ok();
         await_health(&self.instance, self.instance.port, 200);

@@ -25,6 +25,9 @@ pub struct RollbackAlarm {
     /// No witness has shown that the lost changes took no right away, so nobody can sign in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub halts: bool,
+    /// The halt may end without an operator, once other verifiers have started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_witnesses: bool,
 }
 
 impl RollbackAlarm {
@@ -42,6 +45,7 @@ impl RollbackAlarm {
             detected_at: self.detected_at,
             lost_since: self.lost_since.min(earlier.lost_since),
             halts: self.halts || earlier.halts,
+            awaits_witnesses: self.awaits_witnesses && (earlier.awaits_witnesses || !earlier.halts),
         }
     }
 }
@@ -145,6 +149,7 @@ impl LoginStore<'_> {
             detected_at: now,
             lost_since,
             halts,
+            awaits_witnesses: false,
         };
         // After a harmless loss, the awaited witnesses can still end their halt.
         let open = match halts {

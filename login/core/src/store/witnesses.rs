@@ -80,6 +80,7 @@ impl LoginStore<'_> {
                 detected_at: self.head().now,
                 lost_since,
                 halts: true,
+                awaits_witnesses: true,
             },
         };
         if let Some(earlier) = self.awaited_witnesses()? {

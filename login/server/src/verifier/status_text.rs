@@ -14,7 +14,7 @@ pub const GET_NEW_KEYS: &str = "have every D-TA's operator run `dta customer sus
     --new-keys`, and pass the D-TAs' answer files to `dta login change --stolen` (docs/guide/login/new-key.md)";
 pub const UNLESS_MOVED: &str = "However, if the login service was moved or restored, its old machine (possibly this one) may still be running. In \
     that case switch the old machine off first, and do not restore it (docs/reference/operations/troubleshooting.md). \
-    If you know who has made these requests, run `dta login acknowledge`";
+    If this machine was put back to a snapshot, or you know who has made these requests, run `dta login acknowledge`";
 
 /// The commands that lead from an alarm to new keys, each with the machine on which it runs.
 pub fn new_key_commands(accounts: &[DtaCustomerAccount]) -> Vec<(&str, String)> {
@@ -65,13 +65,17 @@ pub fn key_theft_alarm(findings: &DtaLogFindings) -> Option<String> {
 }
 
 /// The remedy for [`rollback_alarm`].
-pub const CHECK_LOST_CHANGES: &str = "start any other verifier that was running, since it may show that nobody's access was taken \
-    away. Otherwise repeat what was done since then: disable or remove users who have left, take away groups (above all the \
-    administrators'), change email addresses, revoke devices that were lost, replaced or locked, and check `dta app list`. \
-    Then run `dta login acknowledge`";
+pub const CHECK_LOST_CHANGES: &str = "repeat what was done since then: disable or remove users who have left, take away groups \
+    (above all the administrators'), change email addresses, revoke devices that were lost, replaced or locked, and check \
+    `dta app list`. Then run `dta login acknowledge`";
 
 pub fn rollback_alarm(alarm: &RollbackAlarm) -> String {
     let effect = match alarm.halts {
+        // After a restore or a move, the other verifier is the old machine's, which must stay off.
+        true if alarm.awaits_witnesses => {
+            ". Nobody can sign in yet. First start any other verifier that was running, since it may show that \
+             nobody's access was taken away"
+        }
         true => ". They may have taken somebody's access away, so nobody can sign in",
         false => "",
     };
