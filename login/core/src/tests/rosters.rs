@@ -249,12 +249,18 @@ fn an_export_whose_status_was_not_fetched_is_refused() {
         r#"{ "value": [{ "userPrincipalName": "ann" }] }"#,
         r#"[{ "UserPrincipalName": "ann", "AccountEnabled": null }]"#,
         "UserPrincipalName,AccountEnabled\nann,\n",
+        "UserPrincipalName,BlockCredential\nann,\n",
+        "SamAccountName,userAccountControl\nann,\n",
         "SamAccountName,accountExpires\nann,0\n",
         "dn: CN=Ann,DC=x\nsAMAccountName: ann\n",
         "name,enabled\nann,\n",
     ] {
         is_refused_whole(text, "has no account status");
     }
+
+    let partly = b"SamAccountName,userAccountControl\nann,512\nleo,\n";
+    let message = read(partly, None).unwrap_err().concat();
+    assert!(message.contains("expected a number"), "{message}");
 }
 
 #[test]
@@ -819,7 +825,9 @@ fn machines_trusts_and_deleted_entries_are_no_people() {
         "dn: CN=Old\\0ADEL:1,CN=Deleted Objects,DC=a\nuid: old",
     ] {
         assert_eq!(
-            people(&format!("{other}\n\ndn: uid=ann,dc=a\nuid: ann\n")),
+            people(&format!(
+                "{other}\n\ndn: uid=ann,dc=a\nuid: ann\nuserAccountControl: 512\n"
+            )),
             "ann",
             "{other}"
         );

@@ -560,13 +560,14 @@ fn marks_disabled(role: ColumnRole, cell: &str, now: Seconds) -> Result<bool, &'
     const NUMBER: &str = "expected a number";
     match role {
         ColumnRole::Enabled => Ok(!cells::parse_bool(cell).ok_or(TRUTH)?),
+        // Every account has this attribute, so an empty cell means that the export could not read it.
+        ColumnRole::UserAccountControl => {
+            Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & DISABLED_OR_MACHINE_FLAGS != 0)
+        }
         _ if cell.is_empty() => Ok(false),
         ColumnRole::Excluded => Ok(true),
         ColumnRole::Disabled => cells::parse_bool(cell).ok_or(TRUTH),
         ColumnRole::Status => Ok(!cells::parse_status(cell).ok_or("expected active or disabled")?),
-        ColumnRole::UserAccountControl => {
-            Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & DISABLED_OR_MACHINE_FLAGS != 0)
-        }
         ColumnRole::Expires => {
             expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31")
         }
@@ -641,7 +642,9 @@ fn values_fit_role<'r>(
         }
         (ColumnRole::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
         // Exporters write these columns even where they have not fetched the values.
-        (ColumnRole::Enabled, _) => values.next().is_some(),
+        (ColumnRole::Enabled | ColumnRole::Disabled | ColumnRole::UserAccountControl, _) => {
+            values.next().is_some()
+        }
         (ColumnRole::Groups, "memberof") => values.any(|cell| !groups::has_objects(cell)),
         (ColumnRole::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
         (ColumnRole::Status, _) => {
