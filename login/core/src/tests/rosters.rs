@@ -887,6 +887,11 @@ fn an_entry_that_has_lost_letters_is_skipped_with_the_remedy() {
             "question marks",
         ),
         ("name,full_name\njo,JÃ¶rg\n".as_bytes(), "was corrupted"),
+        (
+            "name,full_name\njo,ZdenÄ›k KĹ™enek\n".as_bytes(),
+            "was corrupted",
+        ),
+        ("name,full_name\njo,РћР»РµРі\n".as_bytes(), "was corrupted"),
         ("name,groups\njo,å–¶æ¥\u{ad}\n".as_bytes(), "was corrupted"),
         ("name,groups\njo,B\u{fffd}ro\n".as_bytes(), "was corrupted"),
     ] {

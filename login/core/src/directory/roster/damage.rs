@@ -1,7 +1,7 @@
 //! Finds names that were damaged on their way from the directory, by a conversion to an encoding that lacks their
 //! letters or from the wrong one. Stored, they would garble names, merge groups and drop memberships.
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
 use super::RosterRow;
 
@@ -79,13 +79,14 @@ fn has_foreign_run(text: &str) -> bool {
         .any(|run| run.chars().count() >= FOREIGN_RUN_LEN)
 }
 
-/// Whether the text is UTF-8 that was read as Windows-1252, such as `JÃ¶rg`.
+/// Whether the text is UTF-8 that a European Windows has read in its code page, such as `JÃ¶rg`.
 fn is_misread_utf_8(text: &str) -> bool {
-    if text.is_ascii() {
-        return false;
-    }
+    let code_pages = [WINDOWS_1252, WINDOWS_1250, WINDOWS_1251];
+    !text.is_ascii() && code_pages.iter().any(|page| is_utf_8_in(page, text))
+}
 
-    let (bytes, _, has_other_letters) = WINDOWS_1252.encode(text);
+fn is_utf_8_in(code_page: &'static Encoding, text: &str) -> bool {
+    let (bytes, _, has_other_letters) = code_page.encode(text);
     if has_other_letters {
         return false;
     }
