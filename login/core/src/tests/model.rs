@@ -288,7 +288,7 @@ impl AccessModel {
             let owner = self.devices[one].user;
             if owner == user {
                 self.revoke_device(one);
-            } else if self.devices[one].state == ModelDeviceState::Active {
+            } else if self.devices[one].state != ModelDeviceState::Gone {
                 self.end_grants(|grant| grant.member == Some(owner));
             }
         }
