@@ -540,12 +540,18 @@ impl Controller {
 
     /// Logs an event, and waits until it is durable.
     pub(crate) fn log(&self, event: AuditEvent) -> Result<(), Problem> {
+        self.log_with_time(&event).map(drop)
+    }
+
+    /// Like [`Self::log`], and returns the entry's time in Unix seconds, which is what the next start will read.
+    pub(crate) fn log_with_time(&self, event: &AuditEvent) -> Result<u64, Problem> {
         self.flush_deferred()?;
         let log = &self.shared.log;
-        log.append_blocking(event.clone())
+        let receipt = log
+            .append_blocking(event.clone())
             .map_err(audit_unavailable)?;
-        self.record_logged_event(&event);
-        Ok(())
+        self.record_logged_event(event);
+        Ok(receipt.time.unix_seconds())
     }
 
     /// Updates the in-memory records with an event that was just logged.

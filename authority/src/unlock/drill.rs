@@ -258,10 +258,8 @@ impl Controller {
         };
         drop(drill);
 
-        self.log(event.clone())?;
-        self.shared
-            .status
-            .record_drill_event(&event, unix_seconds());
+        let time = self.log_with_time(&event)?;
+        self.shared.status.record_drill_event(&event, time);
         tracing::info!(good = held.is_ok(), "finished a drill");
         if held.is_ok() {
             self.shared.checkpointer.ensure_log_signed_after_success()?;
