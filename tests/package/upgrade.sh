@@ -5,7 +5,7 @@
 . "$(dirname "$0")/machines.sh"
 earlier=$2
 release=$(dpkg-deb --field "$earlier" Version | cut -d+ -f1)
-GUIDE=guide/operations/upgrade.md RELEASE=releases/0.10.0.md
+GUIDE=guide/operations/upgrade.md RELEASE=releases/0.11.0.md
 dpkg-deb --extract "$earlier" "$work/earlier"
 manual=$work/earlier/usr/share/doc/dta
 for name in east west login; do boot "$name"; done
