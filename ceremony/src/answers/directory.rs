@@ -9,8 +9,10 @@ use base::files::{self, FileVisibility, low_level};
 use cli_support::terminal_io::{print_diagnostic, print_line, print_wrapped};
 use holder::RequestToHolder;
 use operator_protocol::armour::ArmourKind;
+use operator_protocol::change::hsms::HsmChangeAnswer;
 use operator_protocol::change::reshare::ReshareAnswer;
 use operator_protocol::session::{SessionPurpose, SessionRequest, ShareEnvelope};
+use operator_protocol::split_consent::SplitConsent;
 
 use super::inbox::{Inbox, print_not_counted};
 use super::{AwaitedHolder, OpenRequest};
@@ -54,7 +56,7 @@ pub(crate) fn submit_answers(open: &mut dyn OpenRequest) -> Result<Vec<String>> 
 /// Whether the authority has yet to get this answer. Fails for one that is damaged, or belongs to another request.
 fn is_new(open: &dyn OpenRequest, request: &RequestToHolder, text: &[u8]) -> Result<bool> {
     let (session, is_new) = match request {
-        // The authority refuses a repeated share. It ignores a repeated answer to a reshare.
+        // The authority refuses a repeated share. It ignores every other repeated answer.
         RequestToHolder::Share(_) => {
             let answer = ShareEnvelope::from_armour(text)?;
             let roster = request.chain().current().unlock.roster();
@@ -64,7 +66,8 @@ fn is_new(open: &dyn OpenRequest, request: &RequestToHolder, text: &[u8]) -> Res
             (answer.session, is_awaited || !is_known)
         }
         RequestToHolder::Reshare(_) => (ReshareAnswer::from_armour(text)?.session, true),
-        RequestToHolder::Hsms(..) | RequestToHolder::Split(_) => return Ok(true),
+        RequestToHolder::Hsms(..) => (HsmChangeAnswer::from_armour(text)?.session, true),
+        RequestToHolder::Split(_) => (SplitConsent::from_armour(text)?.session, true),
     };
 
     if session != request.session().session.session {

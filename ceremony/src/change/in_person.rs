@@ -1,7 +1,7 @@
 //! A reshare or a change of HSMs with some or all of its holders at this machine.
 //!
-//! If no change is open, this opens one and either commits or aborts it. If one is open, the holders present add their
-//! answers to the remote ones. It is committed once none is missing.
+//! If no change is open, this opens one and either commits or aborts it. If one is open, it takes the answers in the
+//! current directory, and the holders present add theirs. It is committed once none is missing.
 
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,8 @@ use super::driver::{
     ChangeCeremony, ChangeInProgress, MAX_OPEN_MINUTES, OpenChange, abandon, find_open, open_change,
 };
 use super::outputs::create_directory;
+use crate::answers::directory::submit_answers;
+use crate::answers::inbox::print_not_counted;
 use crate::answers::keyboard::{FurtherHolders, HoldersAtKeyboard, print_still_open};
 use crate::cli::plan_file::print_notices;
 use crate::terminal::screens;
@@ -126,9 +128,12 @@ fn collect<C: ChangeCeremony>(
     holders: &mut HoldersAtKeyboard<'_>,
     is_new: bool,
 ) -> Result {
-    let further = match is_new {
-        true => FurtherHolders::UntilEnough,
-        false => holders.others_if_none_is_named(),
+    let missing_before = C::missing(&open.progress);
+    let further = if is_new {
+        FurtherHolders::UntilEnough
+    } else {
+        print_not_counted(&submit_answers(&mut OpenChange { change, open })?);
+        holders.others_if_none_is_named()
     };
     holders.answer(&mut OpenChange { change, open }, further)?;
 
@@ -136,11 +141,11 @@ fn collect<C: ChangeCeremony>(
         Some(missing) if is_new => Err(conflict(missing).remedy_is(
             "run it again when everybody can come; for remote holders, use --open first",
         )),
-        Some(_) if holders.key_files.is_empty() => Err(usage(format!(
+        missing @ Some(_) if holders.key_files.is_empty() && missing == missing_before => Err(usage(format!(
             "none of the holders present has a part in this {}",
             C::NAME
         ))
-        .remedy_is("pass the files of a holder who has not answered yet; --show lists them")),
+        .remedy_is("pass the files of a holder who has not answered yet, or put their answer into this directory; --show lists them")),
         _ => Ok(()),
     }
 }

@@ -15,6 +15,8 @@ use split::{AttestedMember, SplitOrder};
 
 use super::fingerprint_check::{self, TYPED_WORDS};
 use super::member_keys;
+use crate::answers::directory::submit_answers;
+use crate::answers::inbox::print_not_counted;
 use crate::answers::keyboard::{HoldersAtKeyboard, print_still_open};
 use crate::answers::{AwaitedHolder, OpenRequest};
 use crate::cli::parse_name_and_fingerprint;
@@ -191,13 +193,23 @@ impl JoinSplitArgs {
         }
     }
 
-    /// Gives the holders who are here their turns, if signatures are missing. Keeps `report` up to date.
+    /// If signatures are missing, takes those in the current directory, and gives the holders who are here their turns.
+    /// Keeps `report` up to date.
     fn sign(&self, report: &mut SplitReport) -> Result {
         if open_consent(report).is_none_or(|consent| consent.progress.missing == 0) {
             return Ok(());
         }
 
-        let request = self.consent_request(report)?;
+        let mut open = OpenSplit {
+            args: self,
+            request: self.consent_request(report)?,
+            report,
+        };
+        print_not_counted(&submit_answers(&mut open)?);
+        if open.awaited().is_empty() {
+            return Ok(());
+        }
+
         let given = HolderFiles {
             holder_keys: &self.holder_keys,
             passphrase_files: &self.passphrase_files,
@@ -211,11 +223,6 @@ impl JoinSplitArgs {
 
         let mut holders = HoldersAtKeyboard::new(&given)?;
         let further = holders.others_if_none_is_named();
-        let mut open = OpenSplit {
-            args: self,
-            request,
-            report,
-        };
         holders.answer(&mut open, further)
     }
 

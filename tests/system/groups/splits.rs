@@ -262,7 +262,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
 
     let answered = east.sh("dta customer join acme --request --out request.txt
         dta answer request.txt --purpose split $KEY3 --out answer.txt 2>&1
-        dta customer join acme --submit answer.txt");
+        dta customer join acme");
     let shown = flat(answered.ok());
     for part in [
         &words,

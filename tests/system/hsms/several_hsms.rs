@@ -545,14 +545,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         printed.contains("one more current holder must sign"),
         "{printed}"
     );
-    dta.operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
-        .ok();
-    let printed = dta.operator("hsm add --show").ok();
-    assert!(
-        printed.contains("purpose   hsm-add") && printed.contains("nobody is missing"),
-        "{printed}"
-    );
-    dta.operator(&[&commit[..], &[&out]].concat()).ok();
+    // The same command finds the other answer in the directory, and commits.
+    dta.sh(&format!("dta hsm add {plan:?} --out {out:?}")).ok();
     assert_eq!(dta.hsms().len(), 2);
     let printed = dta
         .operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
