@@ -105,7 +105,7 @@ pub(super) fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathB
     found
 }
 
-/// The plans, requests and records of `dta reshare`. Each plan succeeds the first manifest, or that of an earlier reshare.
+/// The plans, requests and records of a handover and of `dta reshare`. Each plan succeeds the first manifest, or that of an earlier reshare.
 fn reshare_files(name: &str, origin: &str, directory: &Path) -> Vec<PathBuf> {
     let mut own_hashes = Vec::from_iter(origin.strip_prefix("dta/").map(str::to_owned));
     let mut found = Vec::new();
@@ -114,7 +114,11 @@ fn reshare_files(name: &str, origin: &str, directory: &Path) -> Vec<PathBuf> {
         let is_own = |hash: Option<ManifestHash>| {
             hash.is_some_and(|it| own_hashes.contains(&it.to_string()))
         };
-        let stem = format!("{name}-reshare-{epoch}");
+        let handover = format!("{name}-handover");
+        let stem = match epoch == 2 && directory.join(format!("{handover}.toml")).is_file() {
+            true => handover,
+            false => format!("{name}-reshare-{epoch}"),
+        };
         let plan = directory.join(format!("{stem}.toml"));
 
         // The plans of cancelled reshares have other endings.
@@ -161,7 +165,7 @@ fn is_plan_of(plan: &Path, records: &Path) -> bool {
     verified.is_ok_and(|(has_succeeded, _)| has_succeeded)
 }
 
-/// The key files of the plan's holders, unless a plan that stays in the directory names the same key.
+/// The key files of the plan's holders with the shares beside them, unless a plan that stays in the directory names the same key.
 fn holder_keys(plan_file: &Path, directory: &Path, moving: &[PathBuf]) -> Vec<PathBuf> {
     let Some(plan) = current_set_plan::read(plan_file) else {
         return Vec::new();
@@ -196,7 +200,9 @@ fn holder_keys(plan_file: &Path, directory: &Path, moving: &[PathBuf]) -> Vec<Pa
 
         found.extend(files_where(directory, |name| {
             let ending = name.strip_prefix(&file_name(&key));
-            ending.is_some_and(|it| it.is_empty() || it == ".pub" || it.starts_with(".seen"))
+            let is_share = name.ends_with(".share") && name.contains(&format!("-{}-", holder.name));
+            is_share
+                || ending.is_some_and(|it| it.is_empty() || it == ".pub" || it.starts_with(".seen"))
         }));
     }
     found

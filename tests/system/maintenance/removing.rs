@@ -58,7 +58,8 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
            $reshare --holder-key alice.holder --passphrase-file ../pass --share $(ls east-*/*-$((epoch - 1))-1-1.share)
          done
          $reshare || test $? = 6; $reshare --cancel; $reshare || test $? = 6
-         ls east-reshare-3/manifest-3.json east-reshare-4.cancelled-1 east-reshare-4-request.txt")
+         ls east-reshare-3/manifest-3.json east-reshare-4.cancelled-1 east-reshare-4-request.txt
+         mv east-reshare-2 east-handover; mv east-reshare-2.toml east-handover.toml")
         .ok();
 
     let refusal = east.sh(REMOVE).failed(6);
