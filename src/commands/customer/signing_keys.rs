@@ -143,11 +143,16 @@ fn add(args: &KeyAddArgs) -> Result {
         approved,
     };
     let roles = Vec::from_iter(request.roles.iter().map(ToString::to_string)).join(", ");
-    let done = format!(
+    let mut done = format!(
         "{}: added signing key {} ({roles})",
         args.name,
         request.key.keyid()
     );
+    for (word, seconds) in [("from", request.not_before), ("until", request.not_after)] {
+        if let Some(time) = seconds.and_then(quorum::Timestamp::from_unix_seconds) {
+            done += &format!(", valid {word} {time}");
+        }
+    }
     call_and_print(&args.socket, op, &done)
 }
 

@@ -295,7 +295,8 @@ fn a_key_whose_id_begins_with_a_hyphen_is_revoked_by_that_id() {
     let customer = |more: &str| world.dta.operator(&format!("customer key {more}")).ok();
     world.customer.add_key(&world.dta, &public, &[]).ok();
     let printed = customer(&format!("revoke acme {keyid:?}"));
-    assert!(printed.contains(&format!("{keyid} ed25519")), "{printed}");
+    assert_eq!(printed, format!("acme: revoked signing key {keyid}\n"));
+    let printed = world.dta.operator("customer show acme").ok();
     let row = printed.lines().find(|line| line.contains(&keyid)).unwrap();
     assert!(row.ends_with(", revoked"), "{printed}");
 }
