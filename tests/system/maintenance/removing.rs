@@ -225,6 +225,8 @@ fn a_removal_leaves_what_is_not_the_instances_alone() {
         assert_output_contains(&printed, remains);
     }
     assert_eq!(east.sh("ls ../anchors").ok(), "dta-other.checkpoint\n");
+    // Her share stays with her key.
+    east.sh("rm east-unlock-alice-*.share").ok();
     assert_eq!(
         Vec::from_iter(east.files_in_place().lines()),
         [
