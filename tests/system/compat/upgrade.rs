@@ -15,7 +15,9 @@ use crate::common::login_instance::{ETC, LoginInstance, PIN, set_policy};
 use crate::common::login_machine::{LoginMachine, await_health};
 use crate::common::phone::SimulatedPhone;
 use crate::common::portal_client::TestPortalClient;
-use crate::common::process::{ServerProcess, dta, free_port, last_release, run_program, wait_for};
+use crate::common::process::{
+    LAST_RELEASE_DIR, ServerProcess, dta, free_port, last_release, run_program, wait_for,
+};
 use crate::common::shell_commands::assert_contains;
 
 /// The login service's machines, as indices.
@@ -41,7 +43,9 @@ fn a_running_system_is_upgraded_one_process_at_a_time() {
         it.instance.commands = dta().to_owned();
     });
     system.step("the first verifier", |it| it.restart_verifier(0));
-    assert_eq!(system.distinct("release"), 2);
+    // The version is raised only for a release.
+    let is_raised = !LAST_RELEASE_DIR.ends_with(env!("CARGO_PKG_VERSION"));
+    assert_eq!(system.distinct("release"), 1 + usize::from(is_raised));
     system.step("the first portal", |it| it.restart_portal(0));
     system.step("the first console", |it| it.restart_console(0));
 
