@@ -91,6 +91,8 @@ pub(super) fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathB
         return found;
     }
 
+    found.push(records.clone());
+
     // The operator may have written the next D-TA's plan already.
     let plan = directory.join(format!("{}-plan.toml", owner.name));
     if plan.is_file() && is_plan_of(&plan, &records) {
@@ -101,7 +103,6 @@ pub(super) fn find(owner: &Instance, root: &Path, directory: &Path) -> Vec<PathB
         }
         found.push(plan);
     }
-    found.push(records);
     found
 }
 
@@ -200,7 +201,10 @@ fn holder_keys(plan_file: &Path, directory: &Path, moving: &[PathBuf]) -> Vec<Pa
 
         found.extend(files_where(directory, |name| {
             let ending = name.strip_prefix(&file_name(&key));
-            let is_share = name.ends_with(".share") && name.contains(&format!("-{}-", holder.name));
+            // A share's name has its set's id, so one that these records have too is this D-TA's.
+            let is_share = name.ends_with(".share")
+                && name.contains(&format!("-{}-", holder.name))
+                && moving.iter().any(|records| records.join(name).is_file());
             is_share
                 || ending.is_some_and(|it| it.is_empty() || it == ".pub" || it.starts_with(".seen"))
         }));

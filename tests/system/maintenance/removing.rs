@@ -190,6 +190,18 @@ fn a_removal_that_is_killed_at_any_step_is_finished_by_the_next() {
 }
 
 #[test]
+fn a_removal_leaves_a_namesakes_share_of_another_d_ta() {
+    let world = TestDeployment::new();
+    let east = initialised(&world, "");
+    let other = format!("west-unlock-alice-{}-1-1-1.share", "7".repeat(32));
+    east.sh(&format!("cp east-unlock-alice-*.share {other}"))
+        .ok();
+
+    east.sh(REMOVE).ok();
+    assert_eq!(east.files_in_place(), format!("./{other}\n"));
+}
+
+#[test]
 fn a_removal_leaves_what_is_not_the_instances_alone() {
     let world = TestDeployment::new();
     let east = initialised(&world, "--anchor-dir ../anchors");
