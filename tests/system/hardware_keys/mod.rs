@@ -304,10 +304,15 @@ fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
         &printed,
         "is your new share. It was read back and decrypted",
     );
-    // Dora comes to the table for her second round, and completes the reshare.
-    instance.ok(
-        "plugin dta ceremony reshare next.toml --out new $(keys dora); rm first.txt second.txt",
+    // Dora comes to the table for her second round, and completes the reshare. Erin's second key stops it here too.
+    let at_the_table = "plugin dta ceremony reshare next.toml --out new $(keys dora)";
+    assert_contains(
+        instance.failed(6, at_the_table),
+        "cannot submit ./erin-twice.txt",
     );
+    instance.ok(&format!(
+        "rm erin-twice.txt; {at_the_table}; rm first.txt second.txt"
+    ));
     instance.unlocks_with([("erin", "erin"), ("dora", "new")]);
 }
 
@@ -405,8 +410,8 @@ fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
         "dta ceremony reshare next.toml --open; dta ceremony reshare --request --out first.txt",
     );
 
-    // Dora reads out the words of that form.
-    let shown = instance.ok("plugin answer first.txt dora --out dora.txt");
+    // Dora reads out the words of that form, and then comes to the table instead of sending her answer.
+    let shown = instance.ok("plugin answer first.txt dora --out dora.txt; rm dora.txt");
     let (_, rest) = shown.split_once("the words on your card: ").unwrap();
     let words = Vec::from_iter(rest.split(' ').take(6)).join(" ");
     instance.ok(&format!(

@@ -253,7 +253,8 @@ impl TurnsFixture {
                 "answer split.txt --purpose split --holder-key bob.holder --out bob-split.txt",
                 &["bob"][..],
             ),
-            ("customer join acme", &["alice", "bob"]),
+            // Bob's answer is in the directory.
+            ("customer join acme", &["alice"]),
         ] {
             self.attend(CeremonyCase {
                 line,
