@@ -308,7 +308,7 @@ fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
     let at_the_table = "plugin dta ceremony reshare next.toml --out new $(keys dora)";
     assert_contains(
         instance.failed(6, at_the_table),
-        "cannot submit ./erin-twice.txt",
+        "cannot submit erin-twice.txt",
     );
     instance.ok(&format!(
         "rm erin-twice.txt; {at_the_table}; rm first.txt second.txt"
