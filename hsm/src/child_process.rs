@@ -172,17 +172,10 @@ fn as_user(exe: &Path, uid: u32, gid: u32) -> Command {
     }
 
     // A vendor's library often needs a group of its own. `Command::uid` would drop all groups.
-    let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let account = passwd
-        .lines()
-        .find_map(|line| match Vec::from_iter(line.split(':'))[..] {
-            [name, _, id, _, _, home, ..] if id.parse() == Ok(uid) => {
-                Some([("USER", name), ("LOGNAME", name), ("HOME", home)])
-            }
-            _ => None,
-        });
-    match account {
-        Some(variables) => command.envs(variables).arg("--init-groups"),
+    match base::UnixAccount::by_uid(uid).unwrap_or_default() {
+        Some(base::UnixAccount { name, home, .. }) => command
+            .envs([("USER", &name), ("LOGNAME", &name), ("HOME", &home)])
+            .arg("--init-groups"),
         None => command.arg("--clear-groups"),
     };
 

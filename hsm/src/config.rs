@@ -16,6 +16,20 @@ use hsm_client::types::{LastPinAttemptPolicy, normalise_token_name};
 
 const LABEL_BYTES: usize = 32;
 
+/// The value of `module` for a PKCS#11 library that a flag or a prompt has named. It does not depend on the working
+/// directory: a bare name that is not a local file is left to the loader, and any other name becomes absolute.
+#[must_use]
+pub fn module_setting(library: &Path) -> PathBuf {
+    if is_bare_name(library) && matches!(library.try_exists(), Ok(false)) {
+        return library.to_owned();
+    }
+    std::path::absolute(library).unwrap_or_else(|_| library.to_owned())
+}
+
+fn is_bare_name(module: &Path) -> bool {
+    module.parent() == Some(Path::new(""))
+}
+
 /// The configuration of one `dta hsm` process.
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -89,8 +103,7 @@ impl Config {
             ));
         }
 
-        let is_bare_name = raw.module.parent() == Some(Path::new(""));
-        let module = if is_bare_name {
+        let module = if is_bare_name(&raw.module) {
             raw.module
         } else {
             directory.join(raw.module)

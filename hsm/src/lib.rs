@@ -42,7 +42,7 @@ pub mod server;
 mod token;
 
 pub use child_process::{HsmChildProcess, LIFETIME_VARIABLE, command_as_service};
-pub use config::Config;
+pub use config::{Config, module_setting};
 pub use environment::adopt_environment;
 pub use hsm_client::{
     HsmCiphertext, HsmClient, HsmError, HsmNodeKey, HsmNodeKeyAlgorithm, HsmPinState, HsmTimeouts,

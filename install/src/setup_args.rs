@@ -87,7 +87,7 @@ pub(crate) struct DtaSetupArgs {
     #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file", "groups", "writable"])]
     softhsm: bool,
     /// The PKCS#11 library of your HSM.
-    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    #[arg(long, value_name = "FILE", value_parser = parse_module)]
     module: Option<PathBuf>,
     /// The label of the HSM token, which must already be initialised.
     #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]
@@ -252,13 +252,14 @@ impl DtaSetupArgs {
                 self.module.clone(),
                 "PKCS#11 library of the HSM: ",
                 HSM,
-                existing_file,
+                parse_module,
             )?),
             false => optional_file(
                 self.softhsm,
                 &self.module,
                 "PKCS#11 library of the HSM (Enter: a SoftHSM2 token for a trial): ",
                 HSM,
+                parse_module,
             )?,
         };
 
@@ -352,6 +353,7 @@ impl CertificateArgs {
                 &self.tls_cert,
                 "TLS certificate file (Enter: create one): ",
                 CERTIFICATE,
+                existing_file,
             )?,
         };
 
@@ -464,8 +466,8 @@ impl ListenArgs {
             ServiceFile::new(instance, file, (copy, self.is_guided), role.user())
         };
         Ok(Some([
-            service_file(&chain, "fullchain.pem"),
-            service_file(&key, "privkey.pem"),
+            service_file(&chain, "fullchain.pem")?,
+            service_file(&key, "privkey.pem")?,
         ]))
     }
 
@@ -595,10 +597,11 @@ fn optional_file(
     file: &Option<PathBuf>,
     prompt: &str,
     needed: RequiredInput,
+    parse: fn(&str) -> Result<PathBuf, String>,
 ) -> Result<Option<PathBuf>> {
     let given = (none || file.is_some()).then(|| file.clone());
     flag_or_prompt(given, prompt, needed, |text| {
-        (!text.is_empty()).then(|| existing_file(text)).transpose()
+        (!text.is_empty()).then(|| parse(text)).transpose()
     })
 }
 
@@ -625,17 +628,44 @@ fn parse_public_authority(text: &str) -> Result<PublicUrlAuthority, String> {
     text.to_owned().try_into()
 }
 
+/// A PKCS#11 library: a file, or a bare name for the loader.
+pub(crate) fn parse_module(text: &str) -> Result<PathBuf, String> {
+    match hsm::module_setting(Path::new(text)) {
+        // Any other text may be a secret that was typed at the wrong prompt, and the loader's error would show it.
+        bare if bare.is_relative() && text.contains(".so") => Ok(bare),
+        _ => existing_file(text),
+    }
+}
+
 pub(crate) fn existing_file(text: &str) -> Result<PathBuf, String> {
-    std::path::absolute(text)
-        .ok()
-        .filter(|_| Path::new(text).is_file())
-        // The text may be a passphrase or a PIN that was typed at the wrong prompt.
-        .ok_or_else(|| "there is no such file".to_owned())
+    // The text may be a passphrase or a PIN that was typed at the wrong prompt, so no message repeats it.
+    match std::fs::metadata(text) {
+        Ok(found) if found.is_file() => std::path::absolute(text).map_err(|it| it.to_string()),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
+        _ => Err("there is no such file".to_owned()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_library_is_a_file_or_a_bare_name() {
+        for bare in ["libvendor.so", "libvendor.so.2"] {
+            assert_eq!(parse_module(bare).unwrap(), Path::new(bare));
+        }
+        assert!(parse_module("Cargo.toml").unwrap().is_absolute());
+        for text in [
+            "./libvendor.so",
+            "/opt/none/libvendor.so",
+            "581736",
+            "src",
+            "",
+        ] {
+            assert_eq!(parse_module(text).unwrap_err(), "there is no such file");
+        }
+    }
 
     #[test]
     fn a_pin_file_is_copied_as_it_is_unless_it_is_no_text() {

@@ -1,6 +1,6 @@
 //! `dta status` and `dta lock`.
 
-use base::degraded::DegradedLevel;
+use base::degraded::FindingLevel;
 use base::plural::pluralise;
 use base::{Error, ExitKind, Result};
 use cli_support::confirmation::{Question, confirm};
@@ -285,7 +285,7 @@ fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
     }
 
     let mut degraded = report.degraded.iter();
-    if let Some(failure) = degraded.find(|one| one.level == DegradedLevel::Fail) {
+    if let Some(failure) = degraded.find(|one| one.level == FindingLevel::Fail) {
         let mut spares = report.spares();
         let exit = match report.state {
             // A sealed authority keeps its exit code, although an unlock is not the remedy.

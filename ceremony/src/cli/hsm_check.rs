@@ -145,14 +145,10 @@ impl HsmCheckArgs {
                 .display()
                 .to_string()
         };
-        // A bare name that is not a local file is left to the loader.
-        let library = |path: &PathBuf| match path.exists() || path.components().count() > 1 {
-            true => absolute(path),
-            false => path.display().to_string(),
-        };
 
+        let module = self.module.as_deref().map(hsm::module_setting);
         let keys = [
-            ("module", self.module.as_ref().map(library)),
+            ("module", module.map(|it| it.display().to_string())),
             ("token_label", self.token_label.clone()),
             ("token_serial", self.token_serial.clone()),
             ("pin_file", self.pin_file.as_ref().map(absolute)),
@@ -203,7 +199,7 @@ impl UserConfigCopy {
         let (Some(user), Ok(_)) = (named.cloned().or_else(usual), copy.pin_file.read()) else {
             return Ok(None);
         };
-        let gid = user.account().map_or(user.uid, |(_, gid)| gid);
+        let gid = base::UnixAccount::by_uid(user.uid)?.map_or(user.uid, |it| it.gid);
 
         // In memory, so that no disk gets the PIN.
         let directory = tempfile::tempdir_in("/dev/shm").map_err(failed)?;

@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::Result;
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 use base::error::{error_chain, failed};
 use base::sync::lock;
 use server_support::config_reload::ServerConfigFile;
@@ -288,7 +288,7 @@ impl TunnelCondition {
         match self {
             Self::PassStale => DegradedReport::new(
                 self,
-                DegradedLevel::Warn,
+                FindingLevel::Warn,
                 "the tunnel cannot read a new credential (pass), so it stops when its current one expires",
                 "the tunnel's log shows why; check the source that `pass` names",
             ),

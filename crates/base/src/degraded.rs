@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct DegradedReport {
     /// The machine-readable name, such as `state-damaged`. It is a metric's label, so it names nobody.
     pub condition: String,
-    pub level: DegradedLevel,
+    pub level: FindingLevel,
     /// What has failed, and what that puts at risk. A verifier's names no user and no path, so its help desk may see it.
     pub summary: String,
     /// The details, for the operator.
@@ -26,7 +26,7 @@ impl DegradedReport {
     /// `kind` is a variant of the server's enum of conditions.
     pub fn new(
         kind: impl Into<&'static str>,
-        level: DegradedLevel,
+        level: FindingLevel,
         summary: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
@@ -59,19 +59,25 @@ impl DegradedReport {
     }
 }
 
-/// How urgent a condition is. Neither level fails `/health`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How urgent a finding of the status, the doctor or the console is. A degraded condition is `Warn` or `Fail`, and neither
+/// fails `/health`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum DegradedLevel {
+pub enum FindingLevel {
+    Ok,
+    /// A step of the installation that is still to come.
+    Next,
     /// The doctor warns, and the alert opens a ticket.
     Warn,
-    /// The status and the doctor fail, and the alert pages somebody.
+    /// The doctor fails, and the alert pages somebody.
     Fail,
 }
 
-impl DegradedLevel {
+impl FindingLevel {
     pub fn name(self) -> &'static str {
         match self {
+            Self::Ok => "ok",
+            Self::Next => "next",
             Self::Warn => "warn",
             Self::Fail => "fail",
         }
@@ -82,7 +88,7 @@ impl DegradedLevel {
 #[derive(Serialize)]
 struct DegradedReportJson {
     condition: String,
-    level: DegradedLevel,
+    level: FindingLevel,
     message: String,
     summary: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_report_is_sent_with_its_whole_message() {
-        let report = DegradedReport::new("any", DegradedLevel::Fail, "it has failed", "fix it")
+        let report = DegradedReport::new("any", FindingLevel::Fail, "it has failed", "fix it")
             .because("/a/path");
 
         let sent = json!(report);

@@ -40,4 +40,4 @@ pub use error::{Error, ExitKind, Result};
 pub use hex::{Hash, Hex, HexError, sha256};
 
 #[cfg(unix)]
-pub use unix_user::UnixUser;
+pub use unix_user::{UnixAccount, UnixGroup, UnixUser};

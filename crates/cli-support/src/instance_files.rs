@@ -8,11 +8,11 @@ use std::process::Command;
 
 use base::error::failed;
 use base::files::{self, DraftFile, FileVisibility};
-use base::{Error, ExitKind, Result};
+use base::text::MAX_FILE_LEN;
+use base::{Error, ExitKind, Result, UnixAccount, UnixGroup};
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use subtle::ConstantTimeEq;
-use zeroize::Zeroizing;
 
 use crate::{Instance, OFFSITE_BACKUP_USER, ServerRole};
 
@@ -36,7 +36,10 @@ impl Instance {
     }
 
     pub fn write_missing(&self, texts: &[(PathBuf, String)]) -> Result {
-        for (path, text) in texts.iter().filter(|(path, _)| !path.exists()) {
+        for (path, text) in texts {
+            if files::exists(path)? {
+                continue;
+            }
             fs::create_dir_all(path.with_file_name("")).map_err(create_error(path))?;
             files::create(path, text.as_bytes(), FileVisibility::Public)?;
             if !crate::output::is_json() {
@@ -55,12 +58,14 @@ impl Instance {
     /// Refuses a file that exists with other content.
     pub fn ensure_same_or_absent<'a>(
         &self,
-        mut wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
+        wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
     ) -> Result {
-        // The content may be a PIN, so it is compared in constant time and wiped.
-        if let Some((path, _)) = wanted.find(|(path, content)| {
-            fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
-        }) {
+        for (path, content) in wanted {
+            // The content may be a PIN, so it is compared in constant time.
+            if !files::exists(path)? || files::read(path, MAX_FILE_LEN)?.ct_eq(content).into() {
+                continue;
+            }
+
             let what = format!(
                 "{} already exists with different content; nothing was changed",
                 path.display()
@@ -102,18 +107,8 @@ impl Instance {
 
     /// The user and group id, or `None` if the caller owns everything.
     pub fn account(&self, user: &str) -> Result<Option<(u32, u32)>> {
-        let found = || {
-            let user = base::UnixUser::try_from(user.to_owned()).ok()?;
-            Some((user.uid, user.account()?.1))
-        };
-        let missing = || {
-            failed(format!("there is no user {user}"))
-                .remedy_is("install the package, which `make package` builds")
-        };
-
-        self.is_system
-            .then(|| found().ok_or_else(missing))
-            .transpose()
+        let account = self.is_system.then(|| required_account(user)).transpose()?;
+        Ok(account.map(|it| (it.uid, it.gid)))
     }
 
     pub fn chown(&self, path: &Path, user: &str) -> Result {
@@ -146,15 +141,39 @@ impl Instance {
         (self.account(user)).is_ok_and(|ids| ids.is_none_or(|(uid, _)| Some(uid) == owner))
     }
 
-    /// The ids of a user, and of a group or else that user's. Root's for one that this machine lacks, and `None` if the
-    /// caller owns everything.
-    pub fn owner_ids(&self, (user, group): (&str, Option<&str>)) -> Option<(u32, u32)> {
-        let (uid, gid) = self.account(user).unwrap_or(Some((0, 0)))?;
-        let named = |name| groups().into_iter().find(|(known, _)| known == name);
-        Some((
-            uid,
-            group.map_or(gid, |name| named(name).map_or(0, |(_, gid)| gid)),
-        ))
+    /// The ids of a user, and of a group or else that user's. `None` if the caller owns everything.
+    pub fn owner_ids(&self, (user, group): (&str, Option<&str>)) -> Result<Option<(u32, u32)>> {
+        let ids = self.account(user)?;
+        let (Some((uid, _)), Some(name)) = (ids, group) else {
+            return Ok(ids);
+        };
+
+        let group = UnixGroup::by_name(name)?.ok_or_else(|| missing_error("group", name))?;
+        Ok(Some((uid, group.gid)))
+    }
+
+    /// The owner that a backup has recorded for `path`. Root stands in for a user or a group that this machine lacks,
+    /// because an operator's personal account must not hold up a restore.
+    pub fn owner_or_root<'a>(
+        &self,
+        path: &Path,
+        user: &'a str,
+        group: &'a str,
+    ) -> Result<(&'a str, Option<&'a str>)> {
+        if !self.is_system {
+            return Ok((user, Some(group)));
+        }
+
+        let known_user = UnixAccount::by_name(user)?.map_or("root", |_| user);
+        let known_group = UnixGroup::by_name(group)?.map_or("root", |_| group);
+        if known_user != user || known_group != group {
+            let warning = format!(
+                "{} belonged to {user}:{group}, which this machine lacks, so it now belongs to {known_user}:{known_group}.",
+                path.display()
+            );
+            crate::terminal_io::print_diagnostic("warning: ", &warning);
+        }
+        Ok((known_user, Some(known_group)))
     }
 
     /// Writes or replaces a file, which has its owner and mode from its first moment.
@@ -166,7 +185,7 @@ impl Instance {
         mode: u32,
     ) -> Result {
         let draft = DraftFile::new(path, FileVisibility::Secret)?;
-        let (uid, gid) = self.owner_ids(owner).unzip();
+        let (uid, gid) = self.owner_ids(owner)?.unzip();
         let written = (draft.file().write_all(content))
             .and_then(|()| fchown(draft.file(), uid, gid))
             .and_then(|()| draft.file().set_permissions(Permissions::from_mode(mode)));
@@ -175,33 +194,22 @@ impl Instance {
     }
 
     /// Runs `work` as `user`, if the caller is root. Root must not follow the links that a service can lay in its own
-    /// directories. Linux keeps a user for each thread, so the rest of the process stays root.
+    /// directories.
     pub fn run_as_user<T: Send>(
         &self,
         user: &str,
         work: impl FnOnce() -> Result<T> + Send,
     ) -> Result<T> {
-        let Some((uid, gid)) = self.account(user)?.filter(|_| geteuid().is_root()) else {
+        if !self.is_system {
             return work();
-        };
+        }
+        let account = required_account(user)?;
+        if !geteuid().is_root() {
+            return work();
+        }
 
-        let uid = Uid::from_raw(uid);
-        let gid = Gid::from_raw(gid);
-        let copiers = self
-            .account(OFFSITE_BACKUP_USER)
-            .unwrap_or_default()
-            .map(|(_, gid)| Gid::from_raw(gid));
-
-        let as_that_user = || {
-            set_thread_groups(copiers.as_slice())
-                .and_then(|()| set_thread_res_gid(gid, gid, gid))
-                .and_then(|()| set_thread_res_uid(uid, uid, uid))
-                .map_err(|error| failed(format!("cannot act as {user}: {error}")))?;
-            work()
-        };
-
-        let ended = std::thread::scope(|scope| scope.spawn(as_that_user).join());
-        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        let copiers = UnixAccount::by_name(OFFSITE_BACKUP_USER)?.map(|it| it.gid);
+        run_as(&account, copiers.as_slice(), work)
     }
 
     /// Creates a directory that can only be this instance's, or gives it back to `user`.
@@ -234,7 +242,7 @@ impl Instance {
     /// Writes a secret file, unless it already exists.
     pub fn write_secret(&self, file: &str, content: &[u8], user: &str) -> Result {
         let path = self.etc(file);
-        if !path.exists() {
+        if !files::exists(&path)? {
             files::create(&path, content, FileVisibility::Secret)?;
         }
         self.chown(&path, user)
@@ -258,45 +266,92 @@ pub fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     }
 }
 
-fn groups() -> Vec<(String, u32)> {
-    let group = |line: &str| {
-        let mut fields = line.split(':');
-        Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
+pub fn required_account(user: &str) -> Result<UnixAccount> {
+    UnixAccount::by_name(user)?.ok_or_else(|| missing_error("user", user))
+}
+
+fn missing_error(kind: &str, name: &str) -> Error {
+    failed(format!("there is no {kind} {name}"))
+        .remedy_is("install the package, which `make package` builds")
+}
+
+/// Linux keeps a user for each thread, so the rest of the process stays root.
+fn run_as<T: Send>(
+    account: &UnixAccount,
+    gids: &[u32],
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<T> {
+    let uid = Uid::from_raw(account.uid);
+    let gid = Gid::from_raw(account.gid);
+    let groups = Vec::from_iter(gids.iter().copied().map(Gid::from_raw));
+
+    let as_that_user = || {
+        set_thread_groups(&groups)
+            .and_then(|()| set_thread_res_gid(gid, gid, gid))
+            .and_then(|()| set_thread_res_uid(uid, uid, uid))
+            .map_err(|error| failed(format!("cannot act as {}: {error}", account.name)))?;
+        work()
     };
-    let text = fs::read_to_string("/etc/group").unwrap_or_default();
-    text.lines().filter_map(group).collect()
+
+    let ended = std::thread::scope(|scope| scope.spawn(as_that_user).join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-pub fn group_name(gid: u32) -> Option<String> {
-    let found = groups().into_iter().find(|(_, known)| *known == gid);
-    found.map(|(name, _)| name)
-}
-
-/// Tests access as that user, so that groups, ACLs and parent directories count. The units hide some directories.
-pub fn can_read(user: &str, path: &Path) -> bool {
-    let tried = Command::new("setpriv")
-        .args([
-            "--reuid",
-            user,
-            "--regid",
-            user,
-            "--init-groups",
-            "test",
-            "-r",
-        ])
-        .arg(path)
-        .status();
-
+/// Tests access as that user, so that groups, ACLs and parent directories count. Only root can do that.
+pub fn can_read(user: &str, path: &Path) -> Result<bool> {
+    // The units hide these directories.
     let real = path.canonicalize().unwrap_or_default();
     let is_hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]
         .iter()
         .any(|hidden| path.starts_with(hidden) || real.starts_with(hidden));
-    !is_hidden && !tried.is_ok_and(|status| !status.success())
+    if is_hidden {
+        return Ok(false);
+    }
+
+    let account = required_account(user)?;
+    run_as(&account, &account.gids()?, || {
+        Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK).is_ok())
+    })
 }
 
 pub fn create_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| {
         failed(format!("cannot create {}: {error}", path.display()))
             .remedy_is("fix the cause, then run the same command again")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_neither_the_same_nor_absent() {
+        let root = tempfile::tempdir().unwrap();
+        let instance = Instance::at("east", root.path());
+        let file = root.path().join("pin");
+        let check = || instance.ensure_same_or_absent([(&file, &b"1234"[..])].into_iter());
+        check().unwrap();
+
+        std::os::unix::fs::symlink("pin", &file).unwrap();
+        assert!(check().unwrap_err().to_string().starts_with("cannot read"));
+    }
+
+    #[test]
+    fn only_a_restore_takes_root_for_an_unknown_owner() {
+        let instance = Instance::at("east", Path::new("/"));
+        for owner in [("no-such-user", None), ("root", Some("no-such-group"))] {
+            let error = instance.owner_ids(owner).unwrap_err();
+            assert!(error.to_string().starts_with("there is no"), "{error}");
+        }
+
+        let restored = instance.owner_or_root(Path::new("key"), "no-such-user", "no-such-group");
+        assert_eq!(restored.unwrap(), ("root", Some("root")));
+    }
+
+    #[test]
+    fn access_that_cannot_be_tested_is_not_granted() {
+        let error = can_read("no-such-user", Path::new("/etc/passwd")).unwrap_err();
+        assert_eq!(error.to_string(), "there is no user no-such-user");
     }
 }

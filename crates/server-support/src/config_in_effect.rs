@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 use base::sync::lock;
 use serde::de::DeserializeOwned;
 use toml::Table;
@@ -116,14 +116,14 @@ impl ConfigCondition {
         match self {
             Self::Unreadable => DegradedReport::new(
                 self,
-                DegradedLevel::Warn,
+                FindingLevel::Warn,
                 format!("the running server cannot read {file}, or would refuse it, so its next start would fail"),
                 "do not restart that server. Correct the file or its permissions; `dta doctor` names the mistake",
             )
             .because(path),
             Self::NotReloaded { keys } => DegradedReport::new(
                 self,
-                DegradedLevel::Warn,
+                FindingLevel::Warn,
                 format!("changes in {file} are not in effect until a reload"),
                 "reload that server with `systemctl reload`, or send it SIGHUP. If this warning stays, the server's \
                  log says why it refuses the file",
@@ -131,7 +131,7 @@ impl ConfigCondition {
             .because(format_args!("{} (see {path})", keys.join(", "))),
             Self::NeedsRestart { keys } => DegradedReport::new(
                 self,
-                DegradedLevel::Warn,
+                FindingLevel::Warn,
                 format!("changes in {file} are not in effect until a restart"),
                 "restart that server, or undo the change. An authority must then be unlocked by its holders",
             )

@@ -13,11 +13,8 @@ pub fn refuse_root_in(directory: &Path) -> Result {
         return Ok(());
     };
 
-    let user = base::UnixUser::try_from(uid.to_string())
-        .ok()
-        .and_then(|user| user.account());
-    let (name, prefix) = match user {
-        Some((name, _)) => (name.clone(), format!("runuser -u {name} --")),
+    let (name, prefix) = match base::UnixAccount::by_uid(uid).unwrap_or_default() {
+        Some(user) => (user.name.clone(), format!("runuser -u {} --", user.name)),
         None => (uid.to_string(), format!("setpriv --reuid {uid}")),
     };
 

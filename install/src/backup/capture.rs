@@ -17,7 +17,7 @@ use base::error::failed;
 use base::files::low_level::read_regular;
 use base::text::MAX_FILE_LEN;
 use base::{Error, Hex, Result, files, sha256};
-use cli_support::instance_files::{entries, group_name};
+use cli_support::instance_files::entries;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::settings::{parse_document, values};
 use cli_support::terminal_io::print_wrapped;
@@ -671,14 +671,14 @@ pub(crate) fn file_name(path: &Path) -> String {
 }
 
 fn entry(path: PathBuf, found: &Metadata, content: BackedUpContent) -> BackedUpFile {
-    let user = base::UnixUser::try_from(found.uid().to_string()).ok();
-    let user = user.and_then(|user| user.account());
+    let user = base::UnixAccount::by_uid(found.uid()).unwrap_or_default();
+    let group = base::UnixGroup::by_gid(found.gid()).unwrap_or_default();
 
     BackedUpFile {
         path,
         from: None,
-        user: user.map_or_else(|| "root".to_owned(), |(name, _)| name),
-        group: group_name(found.gid()).unwrap_or_else(|| "root".to_owned()),
+        user: user.map_or_else(|| "root".to_owned(), |it| it.name),
+        group: group.map_or_else(|| "root".to_owned(), |it| it.name),
         mode: found.mode() & 0o777,
         content,
     }

@@ -337,9 +337,11 @@ impl CertificateRenewal<'_> {
 
         let identity = self.read_identity(listener)?;
         let cas = self.ca_file.map(read_cas).transpose()?;
-        let is_in_place = matches!(self.source, CertificateSource::Files(chain, key)
-            if [chain, key.unwrap_or(&listener.files[1])] == listener.files
-                && listener.files.iter().all(|file| !instance.is_system || can_read(listener.role.user(), file)));
+        let mut is_in_place = matches!(self.source, CertificateSource::Files(chain, key)
+            if [chain, key.unwrap_or(&listener.files[1])] == listener.files);
+        for file in listener.files.iter().filter(|_| instance.is_system) {
+            is_in_place = is_in_place && can_read(listener.role.user(), file)?;
+        }
 
         // First, callers must accept the certificate under the CAs that they will trust from now on. No flag overrules
         // that.

@@ -42,14 +42,15 @@ impl ServiceFile {
         source: &Path,
         (copy, may_copy): (&str, bool),
         user: &'static str,
-    ) -> Self {
+    ) -> Result<Self> {
         let copy = instance.etc(copy);
-        let is_copied = copy.exists() || may_copy && instance.is_system && !can_read(user, source);
-        Self {
+        let is_copied =
+            files::exists(&copy)? || may_copy && instance.is_system && !can_read(user, source)?;
+        Ok(Self {
             source: source.to_owned(),
             destination: if is_copied { copy } else { source.to_owned() },
             user,
-        }
+        })
     }
 
     /// Creates the first copy, if the service needs one. A [`CertificateRenewal`] replaces it.
@@ -60,7 +61,7 @@ impl ServiceFile {
             user,
         } = self;
 
-        if !destination.exists() {
+        if !files::exists(destination)? {
             fs::create_dir_all(instance.config_dir()).map_err(create_error(destination))?;
             files::replace(
                 destination,

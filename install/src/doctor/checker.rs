@@ -105,6 +105,12 @@ impl InstanceChecker<'_> {
         config
     }
 
+    /// A file that cannot be looked for is a failed check, and counts as absent for the checks that depend on it.
+    pub(super) fn has_file(&mut self, path: &Path) -> bool {
+        let found = base::files::exists(path).map_err(base::Error::from);
+        self.ok_or_record(DoctorTopic::Permissions, found) == Some(true)
+    }
+
     pub(super) fn is_being_restored(&self) -> bool {
         let instance = self.instance();
         with_timeout(move || instance.as_ref().is_some_and(crate::restore::is_unfinished))

@@ -2,16 +2,16 @@
 
 use std::net::SocketAddr;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::DegradedReport;
 use cli_support::ServerRole;
 use login_server::verifier::degraded::VerifierConditionKind;
-use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic};
+use login_server::verifier::health::{HealthCheck, HealthTopic};
 use operator_protocol::operator::AuthorityConditionKind;
 use server_support::monitoring::DEGRADED_PATH;
 use wire::address::IpRange;
 
 use super::operations::fetch_from_monitor;
-use super::{DoctorTopic, FindingLevel, InstanceChecker};
+use super::{DoctorTopic, InstanceChecker};
 
 impl InstanceChecker<'_> {
     /// Asks a server that has no operator socket, at its `monitor_listen`. Other checks report a server that is down.
@@ -36,12 +36,8 @@ impl InstanceChecker<'_> {
     /// For a server of a D-TA, a portal or a console.
     pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {
         for report in conditions {
-            let level = match report.level {
-                DegradedLevel::Warn => FindingLevel::Warn,
-                DegradedLevel::Fail => FindingLevel::Fail,
-            };
             let topic = report.kind().map_or(DoctorTopic::Degraded, authority_topic);
-            self.record(level, topic, report.message(), &report.remedy);
+            self.record(report.level, topic, report.message(), &report.remedy);
         }
     }
 
@@ -57,13 +53,8 @@ impl InstanceChecker<'_> {
             return;
         }
 
-        let level = match check.level {
-            HealthLevel::Ok => FindingLevel::Ok,
-            HealthLevel::Warn => FindingLevel::Warn,
-            HealthLevel::Fail => FindingLevel::Fail,
-        };
         self.record(
-            level,
+            check.level,
             topic,
             message,
             check.remedy.as_deref().unwrap_or_default(),

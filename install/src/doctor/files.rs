@@ -9,6 +9,7 @@ use base::error::failed;
 use cli_support::ServerRole;
 use cli_support::instance_files::can_read;
 use server_support::process::free_bytes;
+use walkdir::WalkDir;
 
 use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 
@@ -55,7 +56,7 @@ impl InstanceChecker<'_> {
         let uid = user.as_ref().map_or(metadata.uid(), |user| user.uid);
         let owner = user.map_or_else(|| uid.to_string(), |user| user.name);
 
-        match first_not_owned_by(uid, path, &metadata) {
+        match first_not_owned_by(uid, path) {
             Ok(Some(other)) => {
                 let what = format!("{other:?} does not belong to user {owner}");
                 self.record(
@@ -105,12 +106,12 @@ impl InstanceChecker<'_> {
     pub(super) fn check_readable(&mut self, role: ServerRole, path: &Path) {
         let Some(base::UnixUser { name, .. }) = self
             .user(role)
-            .filter(|_| rustix::process::geteuid().is_root() && path.exists())
+            .filter(|_| rustix::process::geteuid().is_root() && self.has_file(path))
         else {
             return;
         };
 
-        if !can_read(&name, path) {
+        if self.ok_or_record(DoctorTopic::Permissions, can_read(&name, path)) == Some(false) {
             let remedy = format!(
                 "give group {name} read access to the file and access to its parent directories. The file must be \
                  outside /home, /root, /tmp and /var/tmp"
@@ -140,31 +141,16 @@ impl InstanceChecker<'_> {
 }
 
 /// The first path in this tree that another user owns. It follows no link below the top.
-fn first_not_owned_by(
-    uid: u32,
-    path: &Path,
-    metadata: &fs::Metadata,
-) -> io::Result<Option<PathBuf>> {
-    if metadata.uid() != uid {
-        return Ok(Some(path.to_owned()));
-    }
-    if !metadata.is_dir() {
-        return Ok(None);
-    }
-
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_name() == "lost+found" {
-            continue;
-        }
-        match entry
-            .metadata()
-            .and_then(|metadata| first_not_owned_by(uid, &entry.path(), &metadata))
-        {
-            Ok(None) => {}
+fn first_not_owned_by(uid: u32, top: &Path) -> io::Result<Option<PathBuf>> {
+    // The final slash makes the top's owner that of a link's target.
+    let tree = WalkDir::new(top.join("")).into_iter();
+    for entry in tree.filter_entry(|it| it.file_name() != "lost+found") {
+        let owned = entry.and_then(|it| Ok((it.metadata()?.uid(), it.into_path())));
+        match owned.map_err(io::Error::from) {
+            Ok((owner, path)) if owner != uid => return Ok(Some(path.components().collect())),
             // A running service renames its drafts.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => return other,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
         }
     }
     Ok(None)
@@ -188,13 +174,10 @@ mod tests {
             }
         });
         while !service.is_finished() {
-            assert_eq!(
-                first_not_owned_by(metadata.uid(), top, &metadata).unwrap(),
-                None
-            );
+            assert_eq!(first_not_owned_by(metadata.uid(), top).unwrap(), None);
         }
 
-        let foreign = first_not_owned_by(metadata.uid() + 1, top, &metadata).unwrap();
+        let foreign = first_not_owned_by(metadata.uid() + 1, top).unwrap();
         assert_eq!(foreign.as_deref(), Some(top));
     }
 }

@@ -1,5 +1,6 @@
 //! What a check has found.
 
+use base::degraded::FindingLevel;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -10,16 +11,6 @@ pub(crate) struct DoctorFinding {
     pub(crate) what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<String>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum FindingLevel {
-    Ok,
-    /// A step of the installation that is still to come.
-    Next,
-    Warn,
-    Fail,
 }
 
 /// What a finding is about. The text and the JSON output show the same name.

@@ -6,7 +6,7 @@ use cli_support::{InstanceKind, ServerRole};
 use login::PostgresDurability;
 use login_server::portal;
 use login_server::verifier::degraded::VerifierCondition;
-use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic, durability_check};
+use login_server::verifier::health::{HealthCheck, HealthTopic, durability_check};
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
 use login_server::verifier::{self, LoadedVerifierConfig, VerifierStatus, database, status_text};
 
@@ -327,8 +327,9 @@ impl InstanceChecker<'_> {
         let mut checks = status.checks();
         if let Some(warning) = self.untracked_customers_warning(status) {
             // Nobody reads the logs of those customers, so the logs cannot count as clean.
-            checks
-                .retain(|check| check.topic != HealthTopic::Logs || check.level != HealthLevel::Ok);
+            checks.retain(|check| {
+                check.topic != HealthTopic::Logs || check.level != FindingLevel::Ok
+            });
             // The operator may have confirmed the suspension long ago, so this does not fail the instance.
             let remedy = status_text::HAVE_IT_SUSPENDED;
             self.record(FindingLevel::Warn, DoctorTopic::Logs, warning, remedy);

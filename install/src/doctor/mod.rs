@@ -18,8 +18,10 @@ mod paths;
 mod recoverability;
 mod remedies;
 
+pub(crate) use base::degraded::FindingLevel;
+
 pub(crate) use self::checker::examine;
 use self::checker::{DISK_TIMEOUT, InstanceChecker, with_timeout};
 pub(crate) use self::command::report;
 pub use self::command::{DoctorArgs, doctor};
-pub(crate) use self::finding::{DoctorFinding, DoctorTopic, FindingLevel, GuidedResponse};
+pub(crate) use self::finding::{DoctorFinding, DoctorTopic, GuidedResponse};

@@ -7,11 +7,11 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
-use base::Result;
-use base::error::{failed, refused, usage};
+use base::error::{refused, usage};
 use base::files::{self, FileVisibility};
 use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
+use base::{Result, UnixGroup};
 use ceremony::cli::SERVICE_USER;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::create_error;
@@ -50,7 +50,7 @@ impl LibraryAccess {
 
     pub(super) fn granted(instance: &Instance) -> Result<Self> {
         let file = Self::file(instance);
-        if !file.exists() {
+        if !files::exists(&file)? {
             return Ok(Self::default());
         }
 
@@ -143,20 +143,19 @@ impl LibraryAccess {
         let remedy = "install the vendor's software first, or name what the library needs here with --hsm-group and \
                       --hsm-writable";
         for group in &self.groups {
-            let found = Command::new("getent").args(["group", group]).output();
-            if !found.map_err(failed)?.status.success() {
+            if UnixGroup::by_name(group)?.is_none() {
                 return Err(
                     usage(format!("this machine has no Unix group {group}")).remedy_is(remedy)
                 );
             }
         }
 
-        match self.writable.iter().find(|path| !path.exists()) {
-            Some(path) => {
-                Err(usage(format!("{} does not exist", path.display())).remedy_is(remedy))
+        for path in &self.writable {
+            if !files::exists(path)? {
+                return Err(usage(format!("{} does not exist", path.display())).remedy_is(remedy));
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
     fn to_drop_in(&self) -> String {

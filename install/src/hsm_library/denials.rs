@@ -4,13 +4,11 @@ use std::fmt;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use base::Result;
-use base::error::failed;
+use base::{Result, UnixGroup, files};
 use ceremony::cli::SERVICE_USER;
 use cli_support::Instance;
-use cli_support::instance_files::group_name;
+use cli_support::instance_files::required_account;
 
 use super::access::{LibraryAccess, parse_group, parse_writable};
 
@@ -37,7 +35,7 @@ pub struct Denial {
 impl Denial {
     /// False for a file that root could not read either, such as one of the many places where the linker looks.
     pub(super) fn is_obstacle(&self) -> bool {
-        self.is_write || self.path.exists()
+        self.is_write || matches!(files::exists(&self.path), Ok(true))
     }
 }
 
@@ -89,24 +87,26 @@ pub(super) struct ServiceIdentity {
 impl ServiceIdentity {
     /// `None` if the caller runs the services.
     pub(super) fn of(instance: &Instance) -> Result<Option<Self>> {
-        let Some((uid, _)) = instance.account(SERVICE_USER)? else {
+        if !instance.is_system {
             return Ok(None);
-        };
+        }
 
-        let listed = Command::new("id").args(["-G", SERVICE_USER]).output();
-        let listed = String::from_utf8_lossy(&listed.map_err(failed)?.stdout).into_owned();
-        let gids = listed.split_whitespace().flat_map(str::parse).collect();
-        Ok(Some(Self { uid, gids }))
+        let account = required_account(SERVICE_USER)?;
+        Ok(Some(Self {
+            uid: account.uid,
+            gids: account.gids()?,
+        }))
     }
 
     /// Leaves out what the flags would refuse, such as the group `shadow`.
     pub(super) fn needed_access(&self, denials: &[Denial]) -> LibraryAccess {
         let mut needed = LibraryAccess::default();
         for denial in denials {
-            let group = self.missing_group(denial).and_then(group_name);
+            let group = self.missing_group(denial);
+            let group = group.and_then(|gid| UnixGroup::by_gid(gid).unwrap_or_default());
             needed
                 .groups
-                .extend(group.and_then(|it| parse_group(&it).ok()));
+                .extend(group.and_then(|it| parse_group(&it.name).ok()));
 
             let path = self.path_to_open(denial);
             needed

@@ -7,7 +7,7 @@ use base::error::usage;
 use cli_support::{BY_PATH_HEADING, InstanceArgs, parse_unit_safe_path};
 
 use crate::hsm_library::LibraryAccess;
-use crate::setup_args::{CertificateArgs, existing_file, parse_token_label};
+use crate::setup_args::{CertificateArgs, existing_file, parse_module, parse_token_label};
 
 const DTA_HEADING: &str = "For a D-TA";
 const RECOVERY_HEADING: &str = "For a D-TA whose HSM is lost";
@@ -99,7 +99,7 @@ pub(super) struct DtaRestoreArgs {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(super) struct TokenArgs {
     /// The PKCS#11 library of the HSM [default: as before].
-    #[arg(long, value_name = "FILE", value_parser = existing_file)]
+    #[arg(long, value_name = "FILE", value_parser = parse_module)]
     pub(super) module: Option<PathBuf>,
     /// The label of the HSM token [default: as before].
     #[arg(long, value_name = "LABEL", value_parser = parse_token_label)]

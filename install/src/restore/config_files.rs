@@ -104,7 +104,7 @@ pub(super) fn write(
         let path = directory.join(&entry.path);
         let content = entry.bytes(rewrites);
         let access = FileAccess::for_entry(kind, entry, content.as_deref().map(Vec::as_slice));
-        let owner = (access.user, Some(access.group));
+        let owner = instance.owner_or_root(&path, access.user, access.group)?;
 
         fs::create_dir_all(path.with_file_name("")).map_err(create_error(&path))?;
         match content {
@@ -112,7 +112,7 @@ pub(super) fn write(
             Some(content) => instance.write_file(&path, &content, owner, access.mode)?,
             // A killed run may have left an empty directory without its owner.
             None if cli_support::instance_files::entries(&path)?.is_empty() => {
-                let (user, group) = instance.owner_ids(owner).unzip();
+                let (user, group) = instance.owner_ids(owner)?.unzip();
                 let made = DirBuilder::new()
                     .recursive(true)
                     .mode(access.mode)

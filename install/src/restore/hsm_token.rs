@@ -18,7 +18,7 @@ use crate::backup::real_path;
 use crate::hsm_library;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::setup::create_software_token;
-use crate::setup_args::{existing_file, flag_or_prompt, parse_token_label, read_pin};
+use crate::setup_args::{flag_or_prompt, parse_module, parse_token_label, read_pin};
 use crate::steps;
 
 const NEW_HSM: RequiredInput = RequiredInput {
@@ -249,7 +249,7 @@ impl DtaRestore<'_> {
                 Some(format!("dta-recovery-{}", self.next_epoch())),
             ));
         } else if keys.is_empty() && terminal_io::can_ask() && !self.restore.args.yes {
-            let module = |text: &str| existing_file(text).map(|it| it.display().to_string());
+            let module = |text: &str| parse_module(text).map(|it| it.display().to_string());
             keys.push(ask_setting(
                 instance,
                 "module",

@@ -174,7 +174,7 @@ impl<'a> ConsoleSetup<'a> {
             ("ca_file", &ca_file, "console-ca.pem"),
         ] {
             if let Some(file) = file {
-                let file = ServiceFile::new(instance, file, (copy, true), USER);
+                let file = ServiceFile::new(instance, file, (copy, true), USER)?;
                 file.deliver(instance)?;
                 keys.push((key, path_value(&file.destination)));
             }

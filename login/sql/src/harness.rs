@@ -427,8 +427,8 @@ fn assert_is_allowed() {
 /// The user and the group for the server if the tests run as root, because the server refuses to run as root.
 fn unprivileged_user() -> Option<(u32, u32)> {
     rustix::process::geteuid().is_root().then(|| {
-        let user = base::UnixUser::try_from("nobody".to_owned()).unwrap();
-        (user.uid, user.account().unwrap().1)
+        let user = base::UnixAccount::by_name("nobody").unwrap().unwrap();
+        (user.uid, user.gid)
     })
 }
 

@@ -7,7 +7,7 @@ pub(super) mod verifier_client;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
-use base::degraded::DegradedLevel;
+use base::degraded::FindingLevel;
 use base::error::failed;
 use base::time::{Timestamp, parse_since, parse_until};
 use base::{Error, ExitKind, Result};
@@ -133,7 +133,7 @@ pub(crate) fn status(verifier_args: &VerifierArgs) -> Result {
     match status
         .degraded
         .iter()
-        .find(|one| one.level == DegradedLevel::Fail)
+        .find(|one| one.level == FindingLevel::Fail)
     {
         Some(alarm) => Err(
             failed(format!("people can sign in, but {}", alarm.message()))

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use base::degraded::DegradedReport;
+use base::degraded::FindingLevel;
 use base::error::failed;
 use base::plural::pluralise;
 use login::api::{DeviceView, SessionView};
@@ -12,7 +13,7 @@ use login::imports::shared_address_warning;
 use login::roster::UserRoster;
 use login::{DeviceState, LoginEvent};
 use login_server::verifier::cluster_sync::{OTHER_KEY, OTHER_KEY_REMEDY};
-use login_server::verifier::health::{HealthCheck, HealthLevel, HealthTopic, NotServingReason};
+use login_server::verifier::health::{HealthCheck, HealthTopic, NotServingReason};
 use login_server::verifier::operator::{InvitationOutcome, UserView};
 use login_server::verifier::status_text::{
     UNLESS_MOVED, key_theft_alarm, new_key_commands, unknown_request,
@@ -398,7 +399,7 @@ fn format_check(check: &HealthCheck) -> String {
         HealthTopic::Network => "network",
         HealthTopic::Database => "database",
         HealthTopic::Verifiers => "verifiers",
-        HealthTopic::Degraded(_) if check.level == HealthLevel::Fail => "ALARM",
+        HealthTopic::Degraded(_) if check.level == FindingLevel::Fail => "ALARM",
         HealthTopic::Degraded(_) => "degraded",
     };
 

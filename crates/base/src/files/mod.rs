@@ -122,7 +122,7 @@ impl FileError {
         }
     }
 
-    fn io(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn io(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
             verb,
             path: path.to_owned(),
@@ -138,6 +138,24 @@ impl FileError {
 pub fn create(path: &Path, contents: &[u8], visibility: FileVisibility) -> Result<(), FileError> {
     ensure_absent(path)?;
     DraftFile::with_contents(path, contents, visibility)?.create()
+}
+
+/// Whether `path` leads to a file. Unlike [`Path::exists`], this does not take an error for "no".
+pub fn exists(path: &Path) -> Result<bool, FileError> {
+    Ok(unless_absent(path, path.metadata())?.is_some())
+}
+
+/// What has the name `path`, if anything. A link is not followed, so a broken one counts.
+pub fn entry_at(path: &Path) -> Result<Option<std::fs::Metadata>, FileError> {
+    unless_absent(path, path.symlink_metadata())
+}
+
+fn unless_absent<T>(path: &Path, found: io::Result<T>) -> Result<Option<T>, FileError> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match found {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        found => found.map(Some).map_err(FileError::io("read", path)),
+    }
 }
 
 /// Refuses a name that is taken, even by a broken link. Call it before the work whose result goes there.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 use quorum::ManifestChain;
 use strum::{EnumDiscriminants, EnumString, IntoStaticStr};
 
@@ -69,7 +69,7 @@ impl AuthorityCondition {
     }
 
     pub fn report(&self) -> DegradedReport {
-        use DegradedLevel::{Fail, Warn};
+        use FindingLevel::{Fail, Warn};
 
         let kind = AuthorityConditionKind::from(self);
         match self {

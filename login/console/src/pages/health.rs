@@ -1,8 +1,9 @@
 //! The overview's list of what works and what does not.
 
+use base::degraded::FindingLevel;
 use login_server::verifier::VerifierStatus;
 use login_server::verifier::degraded::VerifierConditionKind;
-use login_server::verifier::health::{HealthLevel, HealthTopic};
+use login_server::verifier::health::HealthTopic;
 use maud::{Html, html};
 
 use super::lineage::TO_REVIEW_PATH;
@@ -56,11 +57,11 @@ fn heading(topic: &HealthTopic) -> Option<String> {
     Some(heading.to_owned())
 }
 
-fn colour(level: HealthLevel) -> BadgeColour {
+fn colour(level: FindingLevel) -> BadgeColour {
     match level {
-        HealthLevel::Ok => BadgeColour::Good,
-        HealthLevel::Warn => BadgeColour::Notice,
-        HealthLevel::Fail => BadgeColour::Error,
+        FindingLevel::Ok => BadgeColour::Good,
+        FindingLevel::Next | FindingLevel::Warn => BadgeColour::Notice,
+        FindingLevel::Fail => BadgeColour::Error,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 
 #[derive(strum::IntoStaticStr)]
 pub(super) enum PortalCondition {
@@ -15,7 +15,7 @@ impl PortalCondition {
         match self {
             Self::ServesEverybody { file } => DegradedReport::new(
                 self,
-                DegradedLevel::Warn,
+                FindingLevel::Warn,
                 "people and applications have separate addresses, but a portal answers both",
                 "set `serves` in each portal's file, and reload. List both values if one portal is meant to serve \
                  both (docs/reference/login/security.md)",

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 use base::files::{self, FileError};
 use base::plural::pluralise;
 use base::sync::lock;
@@ -75,7 +75,7 @@ pub enum VerifierCondition {
 
 impl VerifierCondition {
     pub fn report(&self) -> DegradedReport {
-        use DegradedLevel::{Fail, Warn};
+        use FindingLevel::{Fail, Warn};
 
         let kind = VerifierConditionKind::from(self);
         match self {

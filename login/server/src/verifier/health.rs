@@ -6,7 +6,7 @@
 
 use std::fmt::Display;
 
-use base::degraded::{DegradedLevel, DegradedReport};
+use base::degraded::{DegradedReport, FindingLevel};
 use base::plural::pluralise;
 use login::email::format_time;
 use login::imports::LastImport;
@@ -22,20 +22,13 @@ const START_THE_DTA: &str = "have the D-TA's operators start and unlock it";
 #[derive(Debug)]
 pub struct HealthCheck {
     pub topic: HealthTopic,
-    pub level: HealthLevel,
+    pub level: FindingLevel,
     /// It names no user and no path, so the help desk may see it.
     pub summary: String,
     /// The details, for the operator.
     pub cause: Option<String>,
     /// `None` at the level `Ok`.
     pub remedy: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HealthLevel {
-    Ok,
-    Warn,
-    Fail,
 }
 
 /// What a check is about. Each screen has its own heading for it.
@@ -413,7 +406,7 @@ impl HealthCheck {
     fn ok(topic: HealthTopic, summary: impl Into<String>) -> Self {
         Self {
             topic,
-            level: HealthLevel::Ok,
+            level: FindingLevel::Ok,
             summary: summary.into(),
             cause: None,
             remedy: None,
@@ -422,7 +415,7 @@ impl HealthCheck {
 
     fn warn(topic: HealthTopic, summary: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
-            level: HealthLevel::Warn,
+            level: FindingLevel::Warn,
             remedy: Some(remedy.into()),
             ..Self::ok(topic, summary)
         }
@@ -430,7 +423,7 @@ impl HealthCheck {
 
     fn fail(topic: HealthTopic, summary: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
-            level: HealthLevel::Fail,
+            level: FindingLevel::Fail,
             ..Self::warn(topic, summary, remedy)
         }
     }
@@ -445,10 +438,7 @@ impl From<&DegradedReport> for HealthCheck {
     fn from(report: &DegradedReport) -> Self {
         Self {
             topic: HealthTopic::Degraded(report.kind()),
-            level: match report.level {
-                DegradedLevel::Warn => HealthLevel::Warn,
-                DegradedLevel::Fail => HealthLevel::Fail,
-            },
+            level: report.level,
             summary: report.summary.clone(),
             cause: report.cause.clone(),
             remedy: Some(report.remedy.clone()),
@@ -476,13 +466,13 @@ mod tests {
         let mut checks = serde_json::from_value::<VerifierStatus>(status)
             .unwrap()
             .checks();
-        checks.retain(|check| check.level != HealthLevel::Ok);
+        checks.retain(|check| check.level != FindingLevel::Ok);
         checks
     }
 
     #[test]
     fn each_faulty_member_of_the_status_is_one_check_without_a_path_in_its_summary() {
-        use HealthLevel::{Fail, Warn};
+        use FindingLevel::{Fail, Warn};
 
         assert!(faults(json!({ "spare": 0, "dtas": { "east": null } })).is_empty());
         for (members, topic, level, words) in [

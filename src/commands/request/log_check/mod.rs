@@ -210,7 +210,7 @@ impl CustomerLogChecker<'_> {
             .client
             .authority_id(dta)
             .map_err(unreadable_log_error)?;
-        for progress_file in LogProgressFile::list(&self.directories[0], authority) {
+        for progress_file in LogProgressFile::list(&self.directories[0], authority)? {
             let open = progress_file.read().ok().flatten();
             if let Some(alarm) =
                 open.and_then(|open| alarm_message(dta, &open.unknown, open.unlisted))

@@ -150,16 +150,18 @@ impl LogProgressFile {
     }
 
     /// The files of all customers, for when the D-TA cannot say which one this is.
-    pub(super) fn list(seen_dir: &Path, authority: AuthorityIdHex) -> impl Iterator<Item = Self> {
-        let files = std::fs::read_dir(seen_dir).into_iter().flatten().flatten();
+    pub(super) fn list(seen_dir: &Path, authority: AuthorityIdHex) -> Result<Vec<Self>> {
         let start = format!("dta-{authority}.");
-        let is_one = move |name: &str| name.starts_with(&start) && name.ends_with(".statement");
-        let found = files.filter(move |file| file.file_name().to_str().is_some_and(&is_one));
-        found.map(|file| Self(file.path()))
+        let mut found = cli_support::instance_files::entries(seen_dir)?;
+        found.retain(|file| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            name.starts_with(&start) && name.ends_with(".statement")
+        });
+        Ok(found.into_iter().map(Self).collect())
     }
 
     pub(super) fn read(&self) -> Result<Option<LogCheckProgress>> {
-        if !self.0.exists() {
+        if !files::exists(&self.0)? {
             return Ok(None);
         }
         serde_json::from_slice(&files::read(&self.0, MAX_FILE_LEN)?).map_err(|error| {
