@@ -23,8 +23,8 @@ use state::{CustomerId, StateDir};
 use tokio::sync::watch;
 use wire::{Problem, ProblemType};
 
-use crate::change::OpenChange;
 use crate::change::plan_tracker::PlanTracker;
+use crate::change::{OpenChange, records};
 use crate::conditions::ConditionSource;
 use crate::hsm::checkpointer::Checkpointer;
 use crate::hsm::node::ThisNode;
@@ -137,6 +137,7 @@ impl Controller {
         recovered: Option<UnloggedGenerations>,
     ) -> Self {
         shared.status.record_state_digest(&state);
+        records::complete_or_warn(&state);
         let phase = AuthorityPhase::Sealed(SealedPhase);
         Self {
             shared,
@@ -295,6 +296,9 @@ impl Controller {
             }
             OperatorOp::Status {} => Ok(self.shared.status.report().into()),
             OperatorOp::ManifestChain {} => Ok(manifest_chain(&controller.state).into()),
+            OperatorOp::Records { offered } => {
+                records::complete(&controller.state, offered).map(OperatorReplyBody::from)
+            }
             OperatorOp::SessionOpen { purpose, minutes } => self
                 .open_session(controller, &purpose, minutes)
                 .map(OperatorReplyBody::from),

@@ -118,8 +118,12 @@ impl CleanupList {
     /// Records the directory of an audit log after an attempt to create it, unless somebody else's log is there.
     pub(crate) fn add_log<T>(&mut self, path: &Path, attempt: &Result<T, OpenLogError>) {
         if !matches!(attempt, Err(OpenLogError::Exists { .. })) {
-            self.created.push(CreatedResource::Tree(path.to_owned()));
+            self.add_tree(path);
         }
+    }
+
+    pub(crate) fn add_tree(&mut self, path: &Path) {
+        self.created.push(CreatedResource::Tree(path.to_owned()));
     }
 
     /// Records what a failed attempt to create `state.db` may have left.

@@ -25,7 +25,7 @@ use crate::unlock::share_collection::opening_problem;
 pub(super) struct ApprovedChange<P> {
     pub(super) plan: P,
     /// The text of the plan, for holders who answer remotely.
-    text: String,
+    pub(super) text: String,
     pub(super) approved: VerifiedApprovals,
     /// Whether every holder has signed the plan in place of the approvers in force.
     pub(super) approvers_overridden: bool,

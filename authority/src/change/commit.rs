@@ -6,7 +6,9 @@
 
 use audit::{AuditEvent, LoggedQuorum, RegistryRoots};
 use base::Hex;
+use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::operator::ChangeDocuments;
+use operator_protocol::records::{RECORDS_DIR, RecordDirectory};
 use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
 use quorum::{ManifestChain, SignedManifest};
 use state::{ManifestSuccession, SealingKey, WrappedHsmSecret};
@@ -14,7 +16,7 @@ use wire::{Problem, ProblemType};
 
 use super::hsms::OpenHsmChange;
 use super::reshare::OpenReshare;
-use super::{ChangeKind, conflict, internal};
+use super::{ChangeKind, conflict, internal, records};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
 use crate::registry::customers::audit_roots;
@@ -24,6 +26,9 @@ use crate::unlock::phase::{AuthorityPhase, UnlockedPhase};
 pub(super) struct SignedChange<K: ChangeKind> {
     pub(super) manifest: SignedManifest,
     pub(super) wraps: Vec<WrappedHsmSecret>,
+    /// The text of the plan.
+    pub(super) plan: String,
+    pub(super) approved: VerifiedApprovals,
     /// K of the next epoch, if the manifest begins one.
     pub(super) next_key: Option<SealingKey>,
     /// The transcript, which records every step and every participant before the change takes effect.
@@ -53,6 +58,16 @@ impl Controller {
             transcript: signed_change.transcript,
         };
         let stored = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
+
+        // Only memory has the plan, so it must be on disk before the change can take effect.
+        let directory = controller.state.path().join(RECORDS_DIR);
+        let number = controller.state.chain().manifests().len() + 1;
+        RecordDirectory::of_manifest(&directory, number, &signed_change.manifest)
+            .keep_plan(&signed_change.plan, &signed_change.approved)
+            .map_err(|error| {
+                let why = base::error::error_chain(&error);
+                conflict(format!("{why}; {}", K::UNCHANGED_MESSAGE), error.remedy())
+            })?;
 
         let succession = ManifestSuccession {
             manifest: signed_change.manifest,
@@ -99,6 +114,7 @@ impl Controller {
         }
         controller.unlogged = vec![event].into();
         let logged = self.flush_unlogged(controller);
+        records::complete_or_warn(&controller.state);
 
         // The revocations' set hash differs under a new key. With the old hash, every later change to them would be
         // refused.
@@ -130,15 +146,20 @@ impl ControllerState {
         &self,
     ) -> Result<ChangeDocuments<K::Transcript>, Problem> {
         let chain = self.state.chain();
-        let is_of_kind = |stored: &&String| {
+        let is_of_kind = |stored: &String| {
             let kind = CeremonyKind::from_transcript(stored.as_bytes());
             kind.is_ok_and(|kind| K::CEREMONIES.contains(&kind))
         };
-        let stored = self.state.transcripts().map_err(internal)?;
-        if let Some(stored) = stored.iter().find(is_of_kind) {
+        let mut stored = self.state.transcripts().map_err(internal)?;
+        if !stored.iter().any(is_of_kind) {
+            // A restore brings back the records, and not the database's transcripts.
+            let kept = records::complete(&self.state, None)?.ceremonies;
+            stored.extend(kept.into_iter().rev().filter_map(|it| it.transcript));
+        }
+        if let Some(stored) = stored.into_iter().find(is_of_kind) {
             return Ok(build_documents(
                 chain,
-                serde_json::from_str(stored).map_err(internal)?,
+                serde_json::from_str(&stored).map_err(internal)?,
             ));
         }
 
@@ -147,7 +168,7 @@ impl ControllerState {
             return Err(Problem::new(ProblemType::NotFound, K::NO_RECORDS_MESSAGE));
         }
 
-        let detail = "the transcript is not stored here, because a restore or recovery does not keep transcripts";
+        let detail = "the transcript is not stored here, and no backup has brought it back";
         let remedy = "use the documents that were written during the ceremony";
         Err(with_remedy(
             Problem::new(ProblemType::NotFound, detail),

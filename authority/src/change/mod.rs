@@ -11,6 +11,7 @@ mod hsms;
 pub(crate) mod off_site_backup;
 pub(crate) mod pending_destruction;
 pub(crate) mod plan_tracker;
+pub(crate) mod records;
 mod reshare;
 mod retire_seal_keys;
 pub(crate) mod signatures;

@@ -3,14 +3,16 @@
 //!
 //! A [`KeyRequest`] names the key, the customer, the D-TA and the roles. If one of the customer's keys signs the request,
 //! it can grant only that key's roles. If as many approvers sign it as the plan requires, it can grant any role. The
-//! approvers come from the plan of the latest initial ceremony, recovery or reshare. The operator supplies that plan
-//! and its transcript, and the authority checks them against the audit log.
+//! approvers come from the plan of the latest initial ceremony, recovery or reshare. The operator's command sends that
+//! plan and its transcript, and the authority checks them against the audit log.
 
 use audit::AuditEvent;
 use base::Hex;
 use operator_protocol::approval::{ApprovableDocument, VerifiedApprovals};
+use operator_protocol::log_names::logged_approvers;
 use operator_protocol::operator::{KeyRequestApproval, OperatorReplyBody, malformed};
 use operator_protocol::plan::{self, CeremonyPlan};
+use operator_protocol::records::current_set_position;
 use operator_protocol::transcript_plan::TranscriptPlanRef;
 use quorum::{Name, Timestamp};
 use state::{NewSigningKey, SigningKeyRecord, SigningKeyRole, SigningKeyStatus};
@@ -171,17 +173,12 @@ impl Controller {
 
     /// Returns the operator's plan, if it is the plan of this D-TA's latest initial ceremony, recovery or reshare.
     fn plan_in_force(&self, approval: &KeyRequestApproval) -> Result<CeremonyPlan, Problem> {
-        let Some(latest) = self.shared.plans.transcript() else {
-            let detail = "this D-TA's audit log records no ceremony transcript, so the approvers are unknown";
-            let remedy = "have one of the customer's keys sign the key request; approvals work again after the next reshare";
-            return Err(refused(detail.to_owned(), remedy));
-        };
-
+        let latest = self.shared.plans.transcript();
         let chain = self.shared.status.manifests();
         let transcript_plan =
             TranscriptPlanRef::from_transcript(approval.transcript.as_bytes(), &chain)
                 .map_err(|error| malformed(format!("invalid transcript: {error}")))?;
-        if transcript_plan.transcript != latest {
+        if let Some(latest) = latest.filter(|latest| *latest != transcript_plan.transcript) {
             let detail = format!(
                 "the transcript's hash is {}, but the latest transcript hash in the audit log is {latest}",
                 transcript_plan.transcript
@@ -190,7 +187,7 @@ impl Controller {
             return Err(refused(detail, remedy));
         }
 
-        if !transcript_plan.is_signed {
+        if transcript_plan.signed_position.is_none() {
             let detail = "the transcript is not signed by a node key of this D-TA".to_owned();
             return Err(refused(
                 detail,
@@ -199,7 +196,7 @@ impl Controller {
         }
 
         // A crash may have lost the entry of a later reshare, which may have different approvers.
-        if transcript_plan.set_id != chain.current().unlock.set_id() {
+        if transcript_plan.signed_position != Some(current_set_position(&chain)) {
             let detail = "the transcript is from before the last reshare".to_owned();
             return Err(refused(
                 detail,
@@ -217,6 +214,14 @@ impl Controller {
                 detail,
                 "pass the exact plan file that the ceremony used",
             ));
+        }
+
+        // The node key alone must not appoint approvers. A log that a restore has begun lacks the transcript's hash, but
+        // has taken over the approvers.
+        if latest.is_none() && self.shared.plans.approvers() != Some(logged_approvers(&plan)) {
+            let detail = "this D-TA's audit log records no ceremony transcript, and not this plan's approvers";
+            let remedy = "have one of the customer's keys sign the key request; approvals work again after the next reshare";
+            return Err(refused(detail.to_owned(), remedy));
         }
         Ok(plan)
     }

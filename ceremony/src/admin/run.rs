@@ -8,6 +8,7 @@ use base::{Error, Hash, Result};
 use hsm::{HsmPin, LastPinAttemptPolicy};
 use operator_protocol::log_names::{audit_set, logged_quorum, participant};
 use operator_protocol::plan::{HolderSetPlan, PlannedHolder};
+use operator_protocol::records::{RECORDS_DIR, RecordDirectory};
 use operator_protocol::role_separation::{check_planned_admin_set, plan_from_set};
 use quorum::{
     AdminChain, AuthorityId, Holder, HolderSet, Name, NameError, QuorumSecret, SetId,
@@ -207,6 +208,13 @@ impl AdminRun<'_> {
 
         // The PINs of a token that belongs to another machine or D-TA must not change.
         (self.request.check_owner)(self.request.state.chain(), self.request.hsms)?;
+
+        // The log's entry has the plan's hash, so the records must have the plan by then.
+        if let Some(PlannedSet { plan, approved }) = self.request.planned {
+            let records = self.request.state.path().join(RECORDS_DIR);
+            RecordDirectory::of_admin_set(&records, chain.number() + 1, &plan.text)
+                .keep_plan(&plan.text, approved)?;
+        }
 
         let old = AdminQuorum::combine(old_shares)?;
 

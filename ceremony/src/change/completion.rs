@@ -12,7 +12,6 @@ use super::driver::ChangeCeremony;
 use super::off_site_backup::{CommitClearance, KeyRetirement, OffSiteArgs};
 use super::outputs::{self, create_directory};
 use crate::answers::turn::plan_of;
-use crate::cli::current_set_plan;
 
 /// Commits a change and writes its documents.
 pub(super) struct ChangeCommitter<'a, C: ChangeCeremony> {
@@ -77,8 +76,6 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
             return Err(Error::new(ExitKind::Refused, message));
         }
         C::verify(&reply.papers.transcript, &chain, &self.plan)?;
-
-        store_plan(&chain, &self.request.plan);
         Ok(VerifiedCommit { chain, reply })
     }
 
@@ -91,13 +88,5 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
                 C::DONE
             );
         })
-    }
-}
-
-/// Gives the instance that this command has changed a copy of the committed plan.
-pub(super) fn store_plan(chain: &ManifestChain, text: &str) {
-    if let Some(touched) = cli_support::operator_client::modified_instance() {
-        let epoch = chain.current().unlock.epoch().number();
-        current_set_plan::store(&touched.instance, epoch.into(), text);
     }
 }

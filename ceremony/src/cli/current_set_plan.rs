@@ -1,33 +1,18 @@
 //! The plan that dealt the current unlock set. Only that plan says who the approvers are.
-//!
-//! An instance stores a copy, which its backups include, so that a recovery on an empty machine can offer the same
-//! approvers. The copy grants nothing: people check the new plan as they check any other.
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
+use base::{Hash, Result, files};
 use cli_support::Instance;
 use cli_support::instance_files::entries;
+use cli_support::operator_client::OperatorSocketArgs;
 use operator_protocol::plan::{self, CeremonyPlan};
+use operator_protocol::records::{CeremonyRecords, current_set_position};
 use quorum::ManifestChain;
 
-pub(crate) fn stored_path(instance: &Instance, epoch: u64) -> PathBuf {
-    instance.etc(&format!("epoch-{epoch}.plan"))
-}
-
-/// Stores the plan that began `epoch`, if it names approvers.
-pub fn store(instance: &Instance, epoch: u64, text: &str) {
-    if plan::parse_plan(text).is_ok_and(|plan| plan.approval.is_some()) {
-        cli_support::instance_files::set_default_umask();
-        // An operator without root cannot write there. A recovery then asks for the plan.
-        let _ = files::replace(
-            &stored_path(instance, epoch),
-            text.as_bytes(),
-            FileVisibility::Public,
-        );
-    }
-}
+use super::plan_file::PlanFile;
+use super::records;
 
 /// The plan in `file`, if that is a valid one.
 pub fn read(file: &Path) -> Option<CeremonyPlan> {
@@ -35,48 +20,72 @@ pub fn read(file: &Path) -> Option<CeremonyPlan> {
 }
 
 /// Whether `plan` has the D-TA, the predecessor and the holders of the current unlock set.
-pub fn matches_chain(plan: &CeremonyPlan, chain: &ManifestChain) -> bool {
-    let set = &chain.current().unlock;
-    let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
-    let dealt = manifests.find(|manifest| manifest.unlock.set_id() == set.set_id());
+fn matches_chain(plan: &CeremonyPlan, chain: &ManifestChain) -> bool {
+    let dealt = &chain.manifests()[current_set_position(chain)].manifest;
     let planned = plan.unlock.holders.iter().map(|holder| holder.sign_key);
 
     plan.follows.is_none()
-        && dealt.is_some_and(|it| it.authority == plan.authority && it.predecessor == plan.succeeds)
-        && planned.eq(set.roster().iter().map(|holder| holder.sign_key))
+        && dealt.authority == plan.authority
+        && dealt.predecessor == plan.succeeds
+        && planned.eq(dealt.unlock.roster().iter().map(|holder| holder.sign_key))
 }
 
-/// The instance's copy of the plan, or else the only plan in the current directory that matches.
-pub fn find(instance: &Instance, chain: &ManifestChain) -> Option<CeremonyPlan> {
-    let epoch = chain.current().unlock.epoch().number();
-    read(&stored_path(instance, epoch.into()))
-        .filter(|plan| matches_chain(plan, chain))
-        .or_else(|| find_here(chain))
+/// The plan in `file`, if it has the current holders, and `hash` where that is known.
+pub(crate) fn read_matching(
+    file: &Path,
+    chain: &ManifestChain,
+    hash: Option<Hash>,
+) -> Option<CeremonyPlan> {
+    let named = hash.map(|hash| hash.to_string()).unwrap_or_default();
+    let file = PlanFile::read(file).ok()?.matching_transcript(&named);
+    let plan = plan::parse_plan(&file.text).ok()?;
+    (matches_chain(&plan, chain) && hash.is_none_or(|hash| hash == plan.hash.0)).then_some(plan)
 }
 
-fn find_here(chain: &ManifestChain) -> Option<CeremonyPlan> {
-    let here = toml_files_here();
-    let mut plans = here
-        .iter()
-        .filter_map(|file| read(file))
-        .filter(|plan| matches_chain(plan, chain));
-    plans.next().filter(|_| plans.next().is_none())
+/// The plan that the records' transcript names.
+///
+/// If a release before 0.11.0 held the ceremony, its transcript may be lost. Then the plan is the copy that it gave the
+/// instance, or the only one in the current directory that matches. People check the new plan as they check any other.
+pub fn find(
+    records: &CeremonyRecords,
+    instance: Option<&Instance>,
+    chain: &ManifestChain,
+) -> Option<CeremonyPlan> {
+    let at = current_set_position(chain);
+    if let Some(transcript) = records.signed(chain, at) {
+        let plan = plan::parse_plan(records.ceremonies[at].plan.as_ref()?).ok()?;
+        return (plan.hash.0 == transcript.plan).then_some(plan);
+    }
+
+    let name = format!("epoch-{}.plan", chain.current().unlock.epoch().number());
+    let copy = instance.and_then(|instance| read_matching(&instance.etc(&name), chain, None));
+    copy.or_else(|| {
+        let here = toml_files_here();
+        let mut plans = here.iter().filter_map(|it| read_matching(it, chain, None));
+        let first = plans.next()?;
+        plans
+            .all(|other| other.approval == first.approval)
+            .then_some(first)
+    })
 }
 
-/// Appends the current approvers to the `text` of a later plan that names none. If no plan here has them, the authority
+/// The plan of a D-TA whose authority runs.
+pub fn fetch(socket: &OperatorSocketArgs, chain: &ManifestChain) -> Result<Option<CeremonyPlan>> {
+    let records = records::fetch(socket, chain, &[])?;
+    Ok(find(&records, socket.instance()?.as_ref(), chain))
+}
+
+/// Appends the current approvers to the `text` of a later plan that names none. If their plan is lost, the authority
 /// still demands their approvals.
 pub(crate) fn inherit_approvers(
     text: &mut String,
-    instance: Option<&Instance>,
+    socket: &OperatorSocketArgs,
     chain: &ManifestChain,
-) {
-    let last = match instance {
-        Some(instance) => find(instance, chain),
-        None => find_here(chain),
-    };
-    if let Some(approval) = last.and_then(|plan| plan.approval) {
+) -> Result {
+    if let Some(approval) = fetch(socket, chain)?.and_then(|plan| plan.approval) {
         plan::template::write_approval(text, &approval);
     }
+    Ok(())
 }
 
 /// The files in the current directory that may be plans.

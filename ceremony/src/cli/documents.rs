@@ -3,11 +3,9 @@
 use std::path::Path;
 
 use base::{Error, ExitKind, Result, files};
+pub(crate) use operator_protocol::records::MAX_DOCUMENT_LEN;
 use operator_protocol::transcript::CeremonyKind;
 use quorum::{Manifest, ManifestChain, SignedManifest};
-
-/// The size limit of a manifest or transcript, in bytes.
-pub(crate) const MAX_DOCUMENT_LEN: u64 = 4 * 1024 * 1024;
 
 /// The last of the manifests in a file.
 pub(crate) fn read_manifest_in_force(path: &Path) -> Result<Manifest> {
@@ -28,12 +26,17 @@ pub(crate) fn read_manifests(bytes: &[u8]) -> Result<Vec<SignedManifest>, String
 }
 
 pub(crate) fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T> {
+    parse(read_text(path)?.as_bytes()).map_err(|error| invalid_document(path, &error))
+}
+
+/// A manifest or a transcript, without the changes that email and editors make.
+pub fn read_text(path: &Path) -> Result<String> {
     let mut json = files::read_json(path, MAX_DOCUMENT_LEN)?.to_string();
     // A transcript contains sentences. If it has no ordinary spaces left, an editor has replaced them.
     if !json.contains(' ') && CeremonyKind::from_transcript(json.as_bytes()).is_ok() {
         json = json.replace('\u{a0}', " ");
     }
-    parse(json.as_bytes()).map_err(|error| invalid_document(path, &error))
+    Ok(json)
 }
 
 pub(crate) fn invalid_document(path: &Path, error: &dyn std::fmt::Display) -> Error {

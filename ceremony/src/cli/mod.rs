@@ -5,10 +5,11 @@ pub mod backup;
 pub mod current_set_plan;
 pub(crate) mod deal_args;
 pub(crate) mod dealt_shares;
-pub(crate) mod documents;
+pub mod documents;
 pub(crate) mod hsm_check;
 pub mod key_request;
 pub mod plan_file;
+pub mod records;
 pub(crate) mod resume;
 pub(crate) mod share_args;
 pub(crate) mod share_copy_args;
@@ -19,8 +20,9 @@ pub use hsm_check::{MISSING_GROUP_REMEDY, SERVICE_USER};
 pub use spawn_hsm::{last_attempt_policy, spawn_hsm};
 
 /// What a ceremony may create in a state directory.
-pub const STATE_ENTRIES: [&str; 5] = [
+pub const STATE_ENTRIES: [&str; 6] = [
     operator_protocol::log_names::AUDIT_DIR,
+    operator_protocol::records::RECORDS_DIR,
     "state.lock",
     "state.db",
     "state.db-wal",

@@ -41,7 +41,7 @@ pub enum CeremonyCommand {
     /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]
     Admin(admin::command::AdminCommand),
-    /// Check a transcript against its manifest and plan, offline.
+    /// Check the transcripts of ceremonies against their manifests and plans.
     Verify(verify::VerifyTranscriptArgs),
 }
 

@@ -160,7 +160,7 @@ pub(crate) fn run_plan(args: CeremonyPlanArgs) -> Result {
         if let Ok(chain) = manifest_chain(&socket)
             && chain.current().hash() == hash
         {
-            inherit_approvers(&mut text, socket.instance()?.as_ref(), &chain);
+            inherit_approvers(&mut text, &socket, &chain)?;
         }
     }
 

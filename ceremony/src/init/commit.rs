@@ -1,5 +1,5 @@
-//! The last steps: the audit log with its first entry, the anchor on the token, `state.db` in one transaction, and the
-//! SO PIN.
+//! The last steps: the audit log with its first entry, the records, the anchor on the token, `state.db` in one
+//! transaction, and the SO PIN.
 //!
 //! The SO PIN is checked before anything is dealt, and passes to the admin set once the D-TA exists. A failure in
 //! between loses nothing, because the token keeps its old SO PIN until the last step. A note on the token announces the
@@ -12,10 +12,13 @@ use audit::{AuditEvent, AuditLog, LogOptions, LoggedPowers, OpenLogError, Verifi
 use base::error::{ErrorContext, usage};
 use base::{Error, ExitKind, Hash, Hex, Result};
 use hsm::{HsmClient, HsmPin, LastPinAttemptPolicy};
+use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::log_names::{
     AUDIT_DIR, audit_set, logged_approvers, logged_sets, participant, verifier_key,
 };
 use operator_protocol::plan::CeremonyPlan;
+use operator_protocol::records::{RECORDS_DIR, RecordDirectory};
+use operator_protocol::transcript::SignedTranscript;
 use quorum::{ManifestChain, Name, SetKind, SoPin};
 use state::{AnchorObject, StateDir, StateError};
 
@@ -36,6 +39,9 @@ pub(crate) struct NewStateWriter<'a> {
     pub(crate) node: &'a Name,
     pub(crate) verifier: &'a VerifierKey,
     pub(crate) first_entry: AuditEvent,
+    pub(crate) plan: &'a CeremonyPlan,
+    pub(crate) approved: &'a VerifiedApprovals,
+    pub(crate) transcript: &'a SignedTranscript,
 }
 
 impl NewStateWriter<'_> {
@@ -46,6 +52,7 @@ impl NewStateWriter<'_> {
         create_state: impl FnOnce(&Path) -> Result<StateDir, StateError>,
     ) -> Result {
         self.begin_log(cleanup)?;
+        self.keep_records(cleanup).context(CANNOT_CREATE_STATE)?;
         self.write_anchor(cleanup)?;
 
         let created = create_state(self.state_dir).inspect_err(|error| {
@@ -68,6 +75,17 @@ impl NewStateWriter<'_> {
             .context("cannot write the audit log's first entry")
             .with_exit(ExitKind::Failed)?;
         checkpoint(&log, self.hsm, self.node)
+    }
+
+    fn keep_records(&self, cleanup: &mut CleanupList) -> Result {
+        let records = self.state_dir.join(RECORDS_DIR);
+        cleanup.add_tree(&records);
+
+        let manifests = self.chain.manifests();
+        let last = manifests.last().expect("a chain has a genesis");
+        let directory = RecordDirectory::of_manifest(&records, manifests.len(), last);
+        directory.keep_plan(&self.plan.text, self.approved)?;
+        Ok(directory.keep_transcript(&self.transcript.to_bytes(), manifests)?)
     }
 
     fn write_anchor(&self, cleanup: &mut CleanupList) -> Result {

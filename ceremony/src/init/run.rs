@@ -196,6 +196,9 @@ impl<'a> InitCeremony<'a> {
             node: &token.node.node,
             verifier: &verifier,
             first_entry: commit::first_entry(&initialised.chain, self.init.plan, transcript.hash()),
+            plan,
+            approved: self.init.approved,
+            transcript: &transcript,
         };
         let genesis = state::GenesisState {
             manifest: initialised.chain.manifests()[0].clone(),

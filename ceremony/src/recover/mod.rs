@@ -231,6 +231,9 @@ impl RecoveryRun<'_> {
             node: &token.node.node,
             verifier: &verifier,
             first_entry: self.first_entry(&initialised.chain, &quorum, (&before, &transcript)),
+            plan,
+            approved: self.request.approved,
+            transcript: &transcript,
         };
         let recovery = StateRecovery {
             backup,

@@ -11,7 +11,7 @@
 //! | [`temporary_holder`] | who holds a new D-TA until its remote holders have their shares |
 //! | [`split_consent`] | what holders sign before a customer's key is dealt to a group |
 //! | [`share_confirmation`], [`drill_report`] | what admin and recovery holders sign |
-//! | [`steps`], [`transcript`], [`transcript_plan`], [`log_names`] | what a ceremony records |
+//! | [`steps`], [`transcript`], [`transcript_plan`], [`log_names`], [`records`] | what a ceremony records |
 //! | [`armour`], [`fingerprint`] | documents as text that survives mail, and hashes to read out |
 //!
 //! State machines take their clock and randomness from the caller. Tests that need both ends, with real key files, are
@@ -35,6 +35,8 @@ pub mod log_names;
 #[cfg(unix)]
 pub mod operator;
 pub mod plan;
+#[cfg(unix)]
+pub mod records;
 #[cfg(unix)]
 pub mod role_separation;
 #[cfg(feature = "texts")]

@@ -71,6 +71,7 @@ impl InMemoryInstance {
             succeeds: Some(self.chain.current().hash()),
             follows: None,
             hash: PlanHash(sha256(b"the plan")),
+            text: "the plan".to_owned(),
         }
     }
 

@@ -10,7 +10,7 @@ use base::error::{conflict, failed};
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use ceremony::change::reshare::Handover;
-use ceremony::cli::current_set_plan;
+use ceremony::cli::{current_set_plan, records};
 use ceremony::keys::key_path;
 use ceremony::unlock::restore_warning::confirm_hsm_takeover;
 use cli_support::instance_files::{create_error, entries};
@@ -24,6 +24,7 @@ use cli_support::{
     INIT_MARKER, Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name,
 };
 use operator_protocol::operator::{AuthorityState, CustomerListReply, OperatorOp};
+use operator_protocol::records::RECORDS_DIR;
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 use rustix::io::FdFlags;
@@ -359,7 +360,11 @@ impl<'a> GuidedInit<'a> {
             .remedy_is("omit the flag"));
         }
 
-        let approval = current_set_plan::find(self.instance, &chain).and_then(|plan| plan.approval);
+        let instance = Some(self.instance);
+        let state = self.instance.default_state_dir(InstanceKind::Dta);
+        let records = records::read(&state.join(RECORDS_DIR), instance, &chain)?;
+        let approval =
+            current_set_plan::find(&records, instance, &chain).and_then(|it| it.approval);
         self.args
             .people
             .ensure_in_force(manifest, approval.as_ref())
@@ -604,7 +609,6 @@ impl<'a> GuidedInit<'a> {
         }
 
         steps::verify_records(&self.out, &plan, show_fingerprints)?;
-        current_set_plan::store(self.instance, 1, &files::read_text(&plan, MAX_FILE_LEN)?);
 
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !self.instance.etc(VKEY_FILE).exists() {

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility};
-use ceremony::cli::current_set_plan;
 use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
+use ceremony::cli::{current_set_plan, records};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
 use cli_support::confirmation::{Question, confirm};
@@ -20,6 +20,7 @@ use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
 use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
+use operator_protocol::records::RECORDS_DIR;
 use quorum::{HolderKey, HolderSet, Manifest, ManifestChain, SetKind};
 
 use crate::setup_args::flag_or_prompt;
@@ -375,21 +376,25 @@ impl CeremonyPlanner<'_> {
     /// A recovery keeps the approvers of the last plan, unless a person says otherwise.
     fn approvers_to_keep(&self, recovery: RecoveryTarget<'_>) -> Result<Option<ApprovalPlan>> {
         let chain = recovery.chain;
-        let mut last = current_set_plan::find(self.instance, chain);
-        if last.is_none() && self.is_interactive() {
-            last = ask_for_last_plan(chain)?;
-        }
-        let may_have_approvers = recovery.has_approvers.unwrap_or(last.is_none());
-        let Some(approval) = last.and_then(|plan| plan.approval) else {
-            if may_have_approvers && !self.is_interactive() {
-                return Err(usage(
-                    "cannot find the last plan, so the recovery would drop any approvers that this D-TA has",
-                )
-                .remedy_is(
+        let instance = Some(self.instance);
+        let directory = recovery.backup.with_file_name(RECORDS_DIR);
+        let records = records::read(&directory, instance, chain)?;
+        let last = current_set_plan::find(&records, instance, chain);
+
+        if last.is_none() && recovery.has_approvers != Some(false) {
+            let lost = "cannot find the last plan, so the recovery would drop any approvers that this D-TA has";
+            if !self.is_interactive() {
+                return Err(usage(lost).remedy_is(
                     "put the plan of the latest ceremony into this directory, or pass --approver-pub for each \
                      approver, or pass --no-approvers",
                 ));
             }
+            let note = format!(
+                "{lost}. Name them again, or put that plan into this directory and begin again."
+            );
+            print_wrapped("note: ", &note);
+        }
+        let Some(approval) = last.and_then(|plan| plan.approval) else {
             return Ok(None);
         };
         let names = Vec::from_iter(approval.approvers.iter().map(|it| it.name.as_str())).join(", ");
@@ -528,26 +533,6 @@ impl CeremonyPlanner<'_> {
         }
         Ok(public)
     }
-}
-
-fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<CeremonyPlan>> {
-    print_wrapped(
-        "",
-        "To keep this D-TA's approvers, if it has any, enter the plan file of its latest ceremony (initialisation, reshare or recovery).",
-    );
-
-    flag_or_prompt(None, "the last plan, or the word none: ", HOLDERS, |text| {
-        if text == "none" {
-            return Ok(None);
-        }
-        match current_set_plan::read(Path::new(text)) {
-            Some(plan) if current_set_plan::matches_chain(&plan, chain) => Ok(Some(plan)),
-            Some(_) => Err(format!(
-                "{text} is not the plan that created this backup's shares"
-            )),
-            None => Err("expected a file with a valid plan, or the word none".to_owned()),
-        }
-    })
 }
 
 /// How many of `n` people are needed. `what` ends the question.

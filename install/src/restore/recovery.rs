@@ -178,8 +178,6 @@ impl DtaRestore<'_> {
         }
 
         steps::verify_records(&records, &self.plan_file(), true)?;
-        let plan = files::read_text(&self.plan_file(), MAX_FILE_LEN)?;
-        ceremony::cli::current_set_plan::store(self.instance, self.next_epoch(), &plan);
 
         let installed = self.instance.etc(VKEY_FILE);
         self.save_original(&installed)?;

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
-use ceremony::cli::approvals;
-use ceremony::cli::key_request::{format_with_dates, read_request_text};
+use ceremony::cli::key_request::{format_with_dates, plan_beside, read_request_text};
 use ceremony::cli::plan_file::PlanFile;
+use ceremony::cli::{approvals, current_set_plan, documents, records};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
 use operator_protocol::operator::{KeyRequestApproval, OperatorOp};
+use operator_protocol::records::current_set_position;
 use state::SigningKeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
@@ -21,9 +22,6 @@ use wire::key_request::{KeyRequest, KeyRequestError, SignedKeyRequest};
 use super::customer_report::call_and_print;
 use crate::customer_keys::{KeyRequestArgs, read_public_key};
 
-/// The maximum size of a transcript, in bytes.
-const MAX_TRANSCRIPT_LEN: u64 = 512 * 1024;
-
 /// `dta customer key ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum SigningKeyCommand {
@@ -31,8 +29,7 @@ pub(crate) enum SigningKeyCommand {
     /// approvers.
     #[command(after_help = "Examples:\n  \
         dta customer key add acme --signed-by one-0yI1kC2mJ3nV4bX5zL6pQw.key-order\n  \
-        dta customer key add acme --order acme.key-order --plan plan.toml --transcript transcript.json \
-        --approval X.approval --approval Y.approval")]
+        dta customer key add acme --order acme.key-order --approval X.approval --approval Y.approval")]
     Add(KeyAddArgs),
     /// Write a request for an additional signing key, for the customer to sign or the approvers to approve.
     #[command(
@@ -52,15 +49,16 @@ pub(crate) struct KeyAddArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval", "plan", "transcript"])]
     signed_by: Option<PathBuf>,
     /// The key request that was approved with `dta ceremony approve`.
-    #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]
+    #[arg(long, value_name = "FILE", requires = "approval")]
     order: Option<PathBuf>,
     /// An approval of the key request (repeatable), or a directory of approvals.
     #[arg(long, value_name = "FILE|DIR", requires = "order")]
     approval: Vec<PathBuf>,
-    /// The plan of the latest ceremony (initial key ceremony, recovery or reshare), which names the approvers.
+    /// The plan of the latest ceremony (initial key ceremony, recovery or reshare), which names the approvers
+    /// [default: the one in the D-TA's records].
     #[arg(long, value_name = "FILE", requires = "order")]
     plan: Option<PathBuf>,
-    /// The transcript of that ceremony.
+    /// The transcript of that ceremony [default: the one in the D-TA's records].
     #[arg(long, value_name = "FILE", requires = "order")]
     transcript: Option<PathBuf>,
     /// The public key that the key request must be for: PEM, JWK or raw.
@@ -76,7 +74,7 @@ pub(crate) struct WriteKeyRequestArgs {
     name: String,
     #[command(flatten)]
     wanted: KeyRequestArgs,
-    /// Where to write the key request.
+    /// Where to write the key request. If the D-TA has approvers, their plan is written to FILE.plan.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
@@ -122,19 +120,9 @@ fn add(args: &KeyAddArgs) -> Result {
         return Err(KeyAddError::OtherKey(file.clone()).into());
     }
 
-    let approved = match (&args.plan, &args.transcript) {
-        (Some(plan), Some(transcript)) if args.order.is_some() => {
-            let transcript = files::read_json(transcript, MAX_TRANSCRIPT_LEN)?.to_string();
-            let given = approvals::read(&args.approval, |signed| {
-                signed.approval.plan.0 == request.hash()
-            })?;
-            Some(KeyRequestApproval {
-                plan: PlanFile::read(plan)?.matching_transcript(&transcript).text,
-                transcript,
-                approvals: given.into_iter().map(|(_, signed)| signed).collect(),
-            })
-        }
-        _ => None,
+    let approved = match args.order {
+        Some(_) => Some(read_approval(args, &request)?),
+        None => None,
     };
 
     let op = OperatorOp::KeyAdd {
@@ -156,6 +144,37 @@ fn add(args: &KeyAddArgs) -> Result {
     call_and_print(&args.socket, op, &done)
 }
 
+/// The approvals of a request, with the documents that say who the approvers are.
+fn read_approval(args: &KeyAddArgs, request: &KeyRequest) -> Result<KeyRequestApproval> {
+    let approvals = approvals::read(&args.approval, |signed| {
+        signed.approval.plan.0 == request.hash()
+    })?;
+
+    let chain = manifest_chain(&args.socket)?;
+    let given = Vec::from_iter(
+        args.plan
+            .iter()
+            .chain(&args.transcript)
+            .map(PathBuf::as_path),
+    );
+    let mut records = records::fetch(&args.socket, &chain, &given)?;
+    let kept = records.ceremonies.swap_remove(current_set_position(&chain));
+
+    let transcript = match &args.transcript {
+        Some(file) => documents::read_text(file)?,
+        None => kept.transcript.ok_or(KeyAddError::NoRecord("transcript"))?,
+    };
+    let plan = match &args.plan {
+        Some(file) => PlanFile::read(file)?.matching_transcript(&transcript).text,
+        None => kept.plan.ok_or(KeyAddError::NoRecord("plan"))?,
+    };
+    Ok(KeyRequestApproval {
+        plan,
+        transcript,
+        approvals: approvals.into_iter().map(|(_, signed)| signed).collect(),
+    })
+}
+
 fn write_request(args: &WriteKeyRequestArgs) -> Result {
     let key = args.wanted.read_key()?;
     let chain = manifest_chain(&args.socket)?;
@@ -164,7 +183,17 @@ fn write_request(args: &WriteKeyRequestArgs) -> Result {
 
     let text = request.to_text();
     parse_request(&args.out, &text)?;
+    let plan = current_set_plan::fetch(&args.socket, &chain)?;
     files::create(&args.out, text.as_bytes(), FileVisibility::Public)?;
+
+    // An approver may be far from the D-TA, and signs as one of the people whom this plan names.
+    if let Some(plan) = plan.filter(|plan| plan.approval.is_some()) {
+        let path = plan_beside(&args.out);
+        files::replace(&path, plan.text.as_bytes(), FileVisibility::Public)?;
+        if !is_json() {
+            eprintln!("written: {}, which approvers need too", path.display());
+        }
+    }
 
     if is_json() {
         return print_json(&serde_json::json!({
@@ -203,6 +232,8 @@ enum KeyAddError {
     },
     #[error("the key request is not for the key in {}", .0.display())]
     OtherKey(PathBuf),
+    #[error("the D-TA's records lack the {0} of the latest ceremony")]
+    NoRecord(&'static str),
 }
 
 impl From<KeyAddError> for Error {
@@ -211,10 +242,13 @@ impl From<KeyAddError> for Error {
             KeyAddError::Unauthorised => {
                 "have the customer run `dta request sign-key`, and pass the resulting file with --signed-by. \
                  Alternatively, write a key request with `dta customer key order`, have it approved, and pass \
-                 --order, --approval, --plan and --transcript"
+                 --order and --approval"
             }
             KeyAddError::InvalidRequest { source, .. } => source.remedy(),
             KeyAddError::OtherKey(_) => "ask the customer which of the two keys is correct",
+            KeyAddError::NoRecord(_) => {
+                "pass --plan and --transcript once, and the D-TA keeps them. If they are lost, reshare"
+            }
         };
         Self::new(ExitKind::Refused, error).remedy_is(remedy)
     }

@@ -285,6 +285,31 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     assert_eq!(added["approved_by"], serde_json::json!(["xena", "yves"]));
     assert!(added.get("signed_by").is_none());
     add(&[&xena, &yves], plan, transcript).failed(6);
+
+    // The D-TA has the documents itself. One of release 0.10.0 keeps those that it is given.
+    let third = new_key().verifying_key().to_pem();
+    std::fs::write(dta.path("third.pub"), third).unwrap();
+    let add = "dta customer key add acme --order third.key-order --approval .";
+    dta.sh(&format!(
+        "mkdir -p far/away desk; mv plan.toml other.toml out/transcript.json far/away; cd desk
+         dta customer key order acme --key ../third.pub --out third.key-order
+         for name in xena yves; do
+           dta ceremony approve third.key-order --holder-key ../$name.holder --passphrase-file ../passphrase
+         done
+         {add}; rm -r ../state/records third.key-order.plan"
+    ))
+    .ok();
+    let add = format!("cd desk; {add}");
+    refused(dta.sh(&add), "records lack the transcript");
+    let given = "--transcript ../far/away/transcript.json --plan ../far/away";
+    refused(
+        dta.sh(&format!("{add} {given}/other.toml")),
+        "but the transcript records",
+    );
+    refused(dta.sh(&add), "records lack the plan");
+    dta.sh(&format!("{add} {given}/plan.toml")).failed(6);
+    dta.sh("cmp far/away/plan.toml state/records/1-*/plan.toml")
+        .ok();
 }
 
 #[test]

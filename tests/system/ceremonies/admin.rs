@@ -382,7 +382,14 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     );
     let entry = &used(&dta)[0];
     assert_eq!(entry["approved_by"], serde_json::json!(["xena", "yves"]));
-    assert!(entry["plan"].is_string(), "{entry}");
+    let kept = format!(
+        "state/records/admin-2-{:.16}",
+        entry["plan"].as_str().unwrap()
+    );
+    dta.sh(&format!(
+        "cmp next.toml {kept}/plan.toml; test $(ls {kept}/*.approval | wc -l) = 2"
+    ))
+    .ok();
     // The approved plan was valid for one set only.
     let printed = renew(&approvals).failed(6);
     assert!(

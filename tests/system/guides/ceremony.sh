@@ -78,7 +78,8 @@ second_round new-share alice dave
 enter carol
 bring ceremony unlock carol
 follow 'guide/ceremonies/reshare.md#Replace a holder' 3
-ln -s ceremony east-ceremony
+mkdir -p "$MACHINE/mnt/backups/east"
+cp -r "$MACHINE/var/lib/dta/east/records" "$MACHINE/mnt/backups/east"
 follow 'guide/ceremonies/reshare.md#Verify' 1
 follow 'guide/ceremonies/reshare.md#When a reshare stops' 1
 
@@ -101,6 +102,7 @@ follow 'reference/ceremonies/hsms.md#Add an HSM' 1 2
 MANIFEST=added/manifest-4.json SERIAL=$(sed -n 's/^token_serial *= *"\([^"]*\)".*/\1/p' add.toml)
 dta ceremony verify --transcript added/transcript-4.json --plan add.toml --vkey added/authority.vkey \
   "${chain[@]}" --manifest "$MANIFEST"
+dta ceremony verify --json | jq -e '.ceremonies | length == 4'
 dta hsm add --papers --out added-again
 follow 'reference/ceremonies/hsms.md#Remove an HSM' 1
 follow 'reference/ceremonies/hsms.md#With holders elsewhere' 1

@@ -212,7 +212,7 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
 
     // A single file has no plan, like the folder of an earlier release.
     spare
-        .sh("rm east-recovery-2.toml etc/dta/east/epoch-1.plan etc/dta/east/restoring")
+        .sh("rm east-recovery-2.toml etc/dta/east/restoring")
         .ok();
     let script = "dta restore ../east/single --root . --new-hsm --without-pins --yes \
                   --tls-key ../east/etc/dta/east/tls.key";
@@ -220,12 +220,6 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
     spare
         .sh("test ! -e east-recovery-2.toml; rm -f etc/dta/east/restoring")
         .ok();
-    let mut terminal = begin("../east/single");
-    let question = "the last plan, or the word none: ";
-    terminal.answer(question, "").expect("expected a file");
-    terminal
-        .answer(question, "../other.toml")
-        .expect("is not the plan");
-    terminal.answer(question, "../east/east-plan.toml");
-    keep(terminal);
+    spare.sh("cp ../east/east-plan.toml ../other.toml .").ok();
+    keep(begin("../east/single"));
 }

@@ -387,6 +387,49 @@ fn after_a_restart_the_approvals_count_and_the_holders_answer_again() {
     );
     said(&dta, "all_answer 2; reshare --yes", 0);
     assert_set(&dta, 2, &AFTER);
+
+    // The D-TA keeps the records of both ceremonies, and no other file.
+    let listing = "cd state/records; find . -type f | sed -E 's/-?[0-9a-f]{16}//g' | LC_ALL=C sort";
+    assert_eq!(
+        said(&dta, listing, 0),
+        "./1/manifest.json ./1/plan.toml ./1/transcript.json \
+         ./2/.approval ./2/.approval ./2/manifest.json ./2/plan.toml ./2/transcript.json"
+    );
+    let verify = "mkdir -p empty; cd empty; dta ceremony verify";
+    let verified = said(&dta, verify, 0);
+    assert_contains(&verified, "The ceremony of manifest 2:");
+    assert_eq!(
+        said(&dta, &format!("{verify} --transcript ../state/records"), 0),
+        verified
+    );
+
+    for (damage, refusal) in [
+        ("rm -r copy/1-*", "the transcript of manifest 1 is missing"),
+        (
+            "echo '#' >>$(echo copy/2-*)/plan.toml",
+            "manifest 2 do not verify",
+        ),
+        (
+            "cp copy/1-*/{plan.toml,transcript.json} copy/2-*",
+            "those of another ceremony",
+        ),
+    ] {
+        let script = format!(
+            "rm -rf copy; cp -r state/records copy; {damage}; dta ceremony verify --transcript copy"
+        );
+        assert_contains(said(&dta, &script, 4), refusal);
+    }
+
+    // Release 0.10.0 left the documents with the operator, where the first command that needs them finds them.
+    sh(&dta, "mv state/records before").ok();
+    assert_contains(said(&dta, verify, 4), "of manifest 1, 2 is missing");
+    said(
+        &dta,
+        "dta ceremony verify; diff -r -x '*.approval' before state/records",
+        0,
+    );
+    let next = said(&dta, "cd empty; dta reshare --yes", WAITING);
+    assert_contains(next, "send east-reshare-3.toml to xena, yves");
 }
 
 #[test]
@@ -434,7 +477,7 @@ fn a_mistake_in_the_flags_is_named_and_leaves_no_file() {
         "no reshare is in progress",
     );
     assert_contains(
-        said(&dta, "rm desk/plan.toml; reshare", 2),
+        said(&dta, "rm -r desk/plan.toml state/records; reshare", 2),
         "pass --last-plan FILE",
     );
     assert_contains(

@@ -297,7 +297,7 @@ fn the_advisory_finds_a_theft_that_a_later_reshare_has_hidden() {
     // The true plan does not pass for the one that was carried out.
     sh(
         &dta,
-        "sed -i s/$(member own/dave recipient)/$(member dave recipient)/ checker/plan-2.toml",
+        "sed -i s/$(member own/dave recipient)/$(member dave recipient)/ checker/records/2-*/plan.toml",
     )
     .ok();
     assert_contains(dta.sh(&advisory("## 1.")).failed(4), "plan");
@@ -353,7 +353,7 @@ fn advisory(heading: &str) -> String {
 
 /// Returns the names under which a plan has other words than that person's own file.
 fn follow_the_advisory(dta: &Dta, drill: &str) -> Vec<String> {
-    dta.sh("mkdir -p checker/people; cp plan*.toml {out,2,3}/*.json checker; cp *.pub holders/*.pub checker/people").ok();
+    dta.sh("mkdir -p checker/people; cp -r state/records plan*.toml {out,2,3}/*.json checker; cp *.pub holders/*.pub checker/people").ok();
 
     let verified = dta.sh(&advisory("## 1.")).ok();
     let (_, manifest) = drill.split_once(" manifest ").unwrap();

@@ -230,6 +230,9 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     );
     assert_golden("recover.txt", &without_times(&printed));
 
+    let kept = "cmp recover.toml state/records/2-*/plan.toml; cmp {recovery,state/records/2-*}/transcript.json";
+    fixture.dta.sh(kept).ok();
+
     assert_knows_its_manifest(&fixture.dta.holder_key(1), || {
         fixture.start_again("recovery")
     });

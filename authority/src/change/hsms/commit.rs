@@ -50,6 +50,8 @@ impl Controller {
             approvers: None,
             manifest: hsm_change.signed_manifest(),
             wraps: self.build_next_wraps(controller, hsm_change, &mut steps_taken)?,
+            plan: hsm_change.approved_change.text.clone(),
+            approved: hsm_change.approved_change.approved.clone(),
             next_key: None,
             transcript: self.hsm_transcript(controller, hsm_change, &steps_taken)?,
             claimed_login_uid: hsm_change.operator.claimed_login_uid,

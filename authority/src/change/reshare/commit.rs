@@ -40,6 +40,8 @@ impl Controller {
         let signed_change = SignedChange::<OpenReshare> {
             manifest: manifest.expect("a chain has manifests").clone(),
             wraps: open_reshare.wraps.clone(),
+            plan: open_reshare.approved_change.text.clone(),
+            approved: open_reshare.approved_change.approved.clone(),
             next_key: Some(self.derive_next_key(&successor, &open_reshare.wraps, &hsms)?),
             transcript: self.reshare_transcript(open_reshare, &successor)?,
             claimed_login_uid: None,

@@ -227,9 +227,9 @@ fn a_key_request_is_approved_only_by_the_approvers_of_the_last_ceremony() {
     let first = SignedTranscript::parse(init_approval.transcript.as_bytes())
         .unwrap()
         .hash();
-    for (transcript, refusal) in [
-        (Some(first), "from before the last reshare"),
-        (None, "records no ceremony transcript"),
+    for (transcript, approval, refusal) in [
+        (Some(first), &init_approval, "from before the last reshare"),
+        (None, &good, "records no ceremony transcript"),
     ] {
         rig.controller()
             .shared
@@ -242,6 +242,23 @@ fn a_key_request_is_approved_only_by_the_approvers_of_the_last_ceremony() {
                 transcript,
                 powers: None,
             });
-        assert_refused(submit(&init_approval), refusal);
+        assert_refused(submit(approval), refusal);
     }
+
+    // A restore has begun a new log, and has taken the approvers over from a copy of the old one.
+    let plans = &rig.controller().shared.plans;
+    plans.record_event(&AuditEvent::CeremonyInit {
+        authority: Hex([7; 32]),
+        name: "Test".to_owned(),
+        set: operator_protocol::log_names::audit_set(&rig.genesis.current().unlock),
+        holders: Vec::new(),
+        transcript: None,
+        powers: Some(Box::new(audit::LoggedPowers {
+            approvers: Some(logged_approvers(&checked)),
+            ..Default::default()
+        })),
+    });
+    let text = order(&rig, &fresh_key()).to_text();
+    let approvals = rig.approvals(&ApprovableDocument::new(&checked, text.as_bytes()));
+    add(&rig, text, Some(KeyRequestApproval { approvals, ..good })).unwrap();
 }

@@ -79,7 +79,7 @@ pub(super) fn run(args: &HsmPlanArgs) -> Result {
         Error::new(ExitKind::Usage, error).with_remedy(remedy)
     })?;
     if args.approvers.is_empty() {
-        inherit_approvers(&mut text, args.socket.instance()?.as_ref(), &chain);
+        inherit_approvers(&mut text, &args.socket, &chain)?;
     }
 
     print!("{text}");

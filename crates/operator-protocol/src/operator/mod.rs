@@ -23,6 +23,7 @@ use wire::api::{JsonFields, RevocationList};
 use wire::problem::{Problem, ProblemType};
 use wire::sealed::SealedReply;
 
+use crate::records::CeremonyRecords;
 use crate::session::ShareEnvelope;
 
 pub use backup::{
@@ -147,6 +148,7 @@ macro_rules! answers {
 }
 
 answers!(
+    CeremonyRecords,
     ChangeAbortReply,
     ClockConfirmReply,
     CustomerListReply,

@@ -49,6 +49,12 @@ pub enum OperatorOp {
     ClockConfirm {},
     /// The manifest chain: [`ManifestChainReply`](super::ManifestChainReply).
     ManifestChain {},
+    /// The plan and the transcript of each manifest: [`CeremonyRecords`](crate::records::CeremonyRecords).
+    Records {
+        /// A plan or a transcript to keep, if the records lack it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        offered: Option<String>,
+    },
     /// Deals a new set according to a plan, and asks the holders to approve it: [`ReshareReply`](super::ReshareReply).
     ReshareOpen {
         plan: String,

@@ -123,6 +123,7 @@ impl OperatorOp {
             | Self::DrillRecord {}
             | Self::ReshareCheck { .. }
             | Self::ResharePapers {}
+            | Self::Records { .. }
             | Self::HsmList {}
             | Self::HsmPapers {}
             | Self::HsmFinish { .. }

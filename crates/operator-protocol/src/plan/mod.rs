@@ -71,6 +71,8 @@ pub struct CeremonyPlan {
     pub follows: Option<SetId>,
     /// SHA-256 of the file, as `sha256sum plan.toml` prints it.
     pub hash: PlanHash,
+    /// The text that has this hash.
+    pub text: String,
 }
 
 /// A plan of either kind.

@@ -145,6 +145,7 @@ fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Opti
             None => None,
         },
         hash: PlanHash(base::sha256(text.as_bytes())),
+        text: text.to_owned(),
     };
 
     report_look_alikes(reader, text, plan.names());

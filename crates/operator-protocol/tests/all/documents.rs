@@ -105,7 +105,8 @@ fn a_transcript_is_signed_only_by_the_named_node_of_the_named_manifest() {
         signed.signature = Hex(signature(signer, &signed.transcript.signed_bytes()));
         TranscriptPlanRef::from_transcript(&signed.to_bytes(), &chain)
             .unwrap()
-            .is_signed
+            .signed_position
+            .is_some()
     };
 
     assert!(is_signed(chain.current().hash(), "later", "later"));

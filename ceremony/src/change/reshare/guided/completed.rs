@@ -4,24 +4,24 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::{conflict, refused};
-use cli_support::operator_client::{OperatorSocketArgs, verify_chain};
+use cli_support::operator_client::{OperatorSocketArgs, problem_error, verify_chain};
 use operator_protocol::change::reshare::ReshareTranscript;
-use operator_protocol::operator::ChangeCommitReply;
+use operator_protocol::operator::{ChangeCommitReply, OperatorOp, ReshareDocumentsReply};
 use operator_protocol::plan::CeremonyPlan;
 use quorum::{Manifest, ManifestChain};
+use wire::ProblemType;
 
-use super::last_plan;
 use super::workspace::ReshareFiles;
-use crate::change::completion::{VerifiedCommit, store_plan};
+use crate::change::completion::VerifiedCommit;
 use crate::change::driver::ChangeCeremony;
 use crate::change::outputs;
 use crate::change::reshare::command::ReshareArgs;
+use crate::cli::current_set_plan;
 
 /// The plan in this directory that dealt the current shares, with its verified documents.
 pub(super) struct CompletedPlan {
     pub(super) files: ReshareFiles,
     pub(super) plan: CeremonyPlan,
-    text: String,
     /// The manifest that the reshare has replaced.
     pub(super) before: Manifest,
     pub(super) commit: VerifiedCommit<ReshareTranscript>,
@@ -34,12 +34,12 @@ impl CompletedPlan {
             return Ok(None);
         }
 
-        let papers = last_plan::current_set_documents(socket, chain)?;
+        let papers = current_set_documents(socket, chain)?;
         let hash = papers
             .as_ref()
             .map(|papers| papers.transcript.transcript.plan);
-        let Some((papers, (plan, text))) =
-            papers.zip(last_plan::read_matching(&files.plan, chain, hash))
+        let Some((papers, plan)) =
+            papers.zip(current_set_plan::read_matching(&files.plan, chain, hash))
         else {
             if !files.request.exists() {
                 return Ok(None);
@@ -81,7 +81,6 @@ impl CompletedPlan {
         Ok(Some(Self {
             files,
             plan,
-            text,
             before,
             commit: VerifiedCommit { chain, reply },
         }))
@@ -90,7 +89,6 @@ impl CompletedPlan {
     /// Writes what the run that committed has left unwritten, and has the change backed up. Returns the documents.
     pub(super) fn write_documents(&self, socket: &OperatorSocketArgs) -> Result<Vec<PathBuf>> {
         socket.note_new_manifest();
-        store_plan(&self.commit.chain, &self.text);
 
         outputs::create_directory(&self.files.out)?;
         outputs::write_missing(
@@ -98,5 +96,20 @@ impl CompletedPlan {
             &self.commit.chain,
             &self.commit.reply.papers,
         )
+    }
+}
+
+/// The documents of the reshare that dealt the current shares. `None` after an initial key ceremony or a recovery.
+fn current_set_documents(
+    socket: &OperatorSocketArgs,
+    chain: &ManifestChain,
+) -> Result<Option<ReshareDocumentsReply>> {
+    match socket.try_call::<ReshareDocumentsReply>(OperatorOp::ResharePapers {})? {
+        Ok(papers) => {
+            let is_current = papers.transcript.transcript.set_id == chain.current().unlock.set_id();
+            Ok(is_current.then_some(papers))
+        }
+        Err(problem) if problem.kind() == ProblemType::NotFound => Ok(None),
+        Err(problem) => Err(problem_error(problem)),
     }
 }

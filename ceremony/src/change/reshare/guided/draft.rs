@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
-use base::error::{conflict, usage};
+use base::error::{conflict, refused, usage};
 use base::plural::pluralise;
 use cli_support::operator_client::OperatorSocketArgs;
 use operator_protocol::holder::HolderPublicKeys;
@@ -12,11 +12,12 @@ use operator_protocol::plan::{
     CeremonyPlan, HolderSetPlan, PlanTemplateInput, PlannedHolder, PlannedHsmToken,
     TemplateHolderSet, parse_plan,
 };
+use operator_protocol::records::current_set_position;
 use operator_protocol::role_separation::plan_from_set;
 use quorum::{Manifest, ManifestChain};
 
-use super::last_plan;
-use crate::cli::plan_file::read_public_files;
+use crate::cli::plan_file::{PlanFile, read_public_files};
+use crate::cli::{current_set_plan, records};
 
 // What a reshare changes. A doc comment would become the command's help.
 #[derive(Debug, Default, clap::Args)]
@@ -42,7 +43,7 @@ pub(super) struct HolderChangeArgs {
     /// Name no approvers in the plan. The current ones must approve that.
     #[arg(long, conflicts_with = "approvers")]
     no_approvers: bool,
-    /// The plan of the latest ceremony, which lists the approvers [default: the instance's copy, or one in this directory].
+    /// The plan of the latest ceremony, which lists the approvers [default: the one in the D-TA's records].
     #[arg(long, value_name = "FILE")]
     last_plan: Option<PathBuf>,
 }
@@ -103,12 +104,7 @@ impl HolderChangeArgs {
             usage(error).with_remedy(remedy)
         })?;
 
-        if let Some(last) = last_plan::find(
-            socket,
-            chain,
-            self.last_plan.as_deref(),
-            self.keeps_approvers(),
-        )? {
+        if let Some(last) = self.last_plan(socket, chain)? {
             if last.unlock.copies > 1 {
                 text = with_copies(&text, last.unlock.copies);
             }
@@ -124,6 +120,42 @@ impl HolderChangeArgs {
                 .remedy_is("give each role to a different person, or write the plan by hand with `dta ceremony plan`")
         })?;
         Ok(text)
+    }
+
+    /// The plan that dealt the current shares. Approvers are never dropped for want of it.
+    fn last_plan(
+        &self,
+        socket: &OperatorSocketArgs,
+        chain: &ManifestChain,
+    ) -> Result<Option<CeremonyPlan>> {
+        let given = self.last_plan.as_deref();
+        let records = records::fetch(socket, chain, given.as_slice())?;
+        let transcript = records.signed(chain, current_set_position(chain));
+
+        if let Some(file) = given {
+            // A missing or unreadable file has an error of its own.
+            PlanFile::read(file)?;
+            let plan = current_set_plan::read_matching(file, chain, transcript.map(|it| it.plan));
+            return plan.map(Some).ok_or_else(|| {
+                let shown = file.display();
+                refused(format!(
+                    "{shown} is not the plan that created the current shares"
+                ))
+                .remedy_is(
+                    "name the plan of the latest ceremony (initialisation, reshare or recovery)",
+                )
+            });
+        }
+
+        let plan = current_set_plan::find(&records, socket.instance()?.as_ref(), chain);
+        if plan.is_none() && self.keeps_approvers() && transcript.is_none_or(|it| it.has_approvers)
+        {
+            return Err(usage(
+                "cannot tell who the approvers are, because the D-TA's records lack the plan of the latest ceremony",
+            )
+            .remedy_is("pass --last-plan FILE, or --no-approvers if this D-TA has none"));
+        }
+        Ok(plan)
     }
 
     /// Refuses to use up the last spare holder of a D-TA without a recovery quorum, unless `--m` asks for that.

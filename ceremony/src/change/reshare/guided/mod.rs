@@ -7,7 +7,6 @@
 mod completed;
 mod draft;
 mod handover;
-mod last_plan;
 mod next_steps;
 mod received;
 mod workspace;
