@@ -21,6 +21,7 @@ use crate::certificate::{
     CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig,
     ensure_issued_by_named_ca, read_cas, read_supplied_identity,
 };
+use crate::facts;
 use crate::hsm_library::{self, LibraryAccess};
 use crate::setup::monitoring::MonitorArgs;
 
@@ -96,7 +97,7 @@ pub(crate) struct DtaSetupArgs {
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
     #[command(flatten)]
-    access: LibraryAccess,
+    pub(crate) access: LibraryAccess,
     /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
     #[arg(long, value_name = "DIR", value_parser = parse_unit_safe_path)]
     pub(crate) anchor_dir: Option<PathBuf>,
@@ -202,7 +203,7 @@ impl DtaSetupArgs {
             "anchor_dir",
         )?;
 
-        let has_own_token = instance.etc("softhsm2.conf").exists();
+        let has_own_token = facts::exists(&instance.etc("softhsm2.conf"))?;
         if self.softhsm && !has_own_token {
             return Err(conflict(
                 "--softhsm can no longer be applied: this D-TA is set up with an HSM",
@@ -374,15 +375,15 @@ impl CertificateArgs {
         })
     }
 
-    /// Gives a listener that is set up what these flags name, unless it has that already.
+    /// Gives a listener that is set up what these flags name, unless it has that already. Returns whether it has changed.
     pub(crate) fn renew(
         &self,
         instance: &Instance,
         listener: &TlsListenerConfig,
         force: bool,
-    ) -> Result {
+    ) -> Result<bool> {
         if !self.has_any() {
-            return Ok(());
+            return Ok(false);
         }
 
         let chain = self.tls_cert.as_deref().unwrap_or(&listener.files[0]);
@@ -472,14 +473,19 @@ impl ListenArgs {
     }
 
     /// For a listener that is set up: applies the flags for its certificate and its monitors, and refuses another address. An instance
-    /// that `is_in_use` keeps its CA.
-    pub(crate) fn apply(&self, instance: &Instance, role: ServerRole, is_in_use: bool) -> Result {
+    /// that `is_in_use` keeps its CA. Returns whether anything has changed.
+    pub(crate) fn apply(
+        &self,
+        instance: &Instance,
+        role: ServerRole,
+        is_in_use: bool,
+    ) -> Result<bool> {
         instance.ensure_setting("--listen", self.listen, role, "listen")?;
-        match TlsListenerConfig::find(&instance.config_dir(), role) {
+        let is_renewed = match TlsListenerConfig::find(&instance.config_dir(), role) {
             Some(listener) => self.certificate.renew(instance, &listener, !is_in_use)?,
-            None => self.certificate.ensure_none(role)?,
-        }
-        self.monitor.apply(instance)
+            None => self.certificate.ensure_none(role).map(|()| false)?,
+        };
+        Ok(self.monitor.apply(instance)? || is_renewed)
     }
 
     /// Gives the service the certificate that [`Self::certificate`] has returned, or one for `host`.
@@ -491,7 +497,7 @@ impl ListenArgs {
         host: &str,
     ) -> Result {
         let Some([chain, key]) = given else {
-            if !instance.etc("tls.pem").exists() {
+            if !facts::exists(&instance.etc("tls.pem"))? {
                 crate::certificate::generate_certificate(
                     instance,
                     host,
@@ -524,7 +530,7 @@ impl ListenArgs {
             .any(|file| file.source != file.destination);
         match TlsListenerConfig::find(&instance.config_dir(), role) {
             Some(listener) if is_copied || renewal.ca_file.is_some() => {
-                renewal.apply(instance, &listener)
+                renewal.apply(instance, &listener).map(drop)
             }
             _ => Ok(()),
         }

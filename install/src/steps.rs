@@ -1,4 +1,4 @@
-//! What the guided commands share: running a step, showing what the doctor finds, and starting services.
+//! What the guided commands share: running their steps, showing what the doctor finds, and starting services.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -18,11 +18,40 @@ use operator_protocol::armour::MAX_ARMOUR_LEN;
 use tempfile::NamedTempFile;
 
 use crate::doctor::{self, DoctorFinding, FindingLevel, GuidedResponse};
+use crate::facts;
 
 /// Where systemd does not run the services, this variable may say how they are started.
 pub(crate) const START_WITH_VARIABLE: &str = "DTA_START_WITH";
 /// How long a service that systemd has started may take to answer.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Carries an operation out, up to its step `last`.
+///
+/// `next` observes the machine anew before each step, and gets the steps that this run has taken. So the run that follows
+/// an interrupted one is decided like any other. Only `act` changes anything.
+pub(crate) fn run_until<S: Copy + PartialEq>(
+    last: S,
+    next: impl Fn(&[S]) -> Result<S>,
+    mut act: impl FnMut(S) -> Result,
+) -> Result {
+    let mut done = Vec::new();
+    while done.last() != Some(&last) {
+        let step = next(&done)?;
+        act(step)?;
+        done.push(step);
+    }
+    Ok(())
+}
+
+/// The first of the steps that the facts call for which this run has not taken. No step is taken twice.
+pub(crate) fn first_open<S: Copy + PartialEq>(due: &[S], done: &[S]) -> Result<S> {
+    let open = due.iter().find(|step| !done.contains(step));
+    open.copied().ok_or_else(|| {
+        conflict("a step has succeeded, but its result is gone").remedy_is(
+            "make sure that nothing else changes this instance, and run the same command again",
+        )
+    })
+}
 
 /// Whether the instance's services run in containers.
 pub(crate) fn is_in_containers(instance: &Instance) -> bool {
@@ -249,9 +278,7 @@ pub(crate) fn move_aside(instance: &Instance, left: Vec<PathBuf>) -> Result<Opti
         return Ok(None);
     }
 
-    let mut names = (base::time::unix_seconds()..)
-        .map(|time| PathBuf::from(format!("{}-stopped-{time}", instance.name)));
-    let aside = names.find(|it| !it.exists()).expect("some second is free");
+    let aside = unused_path(Path::new(""), &format!("{}-stopped-", instance.name))?;
     files::create_directories(&aside)?;
 
     // The state may be on another disk.
@@ -263,6 +290,18 @@ pub(crate) fn move_aside(instance: &Instance, left: Vec<PathBuf>) -> Result<Opti
             .args(left),
     )?;
     Ok(Some(aside))
+}
+
+/// A free path in `directory`, whose name is `prefix` and the time.
+pub(crate) fn unused_path(directory: &Path, prefix: &str) -> Result<PathBuf> {
+    let mut time = base::time::unix_seconds();
+    loop {
+        let path = directory.join(format!("{prefix}{time}"));
+        if !facts::exists(&path)? {
+            return Ok(path);
+        }
+        time += 1;
+    }
 }
 
 /// Has `dta ceremony verify` check the records that a ceremony has written to `out`.

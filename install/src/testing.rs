@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::fmt::Debug;
 use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -109,6 +110,32 @@ impl TestMachine {
         error
     }
 
+    /// Makes each of these paths unreadable in turn, and asserts that `decide` then refuses, or decides as before.
+    #[track_caller]
+    pub(crate) fn assert_never_guesses<S: PartialEq + Debug>(
+        &self,
+        facts: &[PathBuf],
+        decide: impl Fn() -> Result<S>,
+    ) {
+        let right = decide().unwrap();
+        let hidden = self.path("hidden");
+        for path in facts.iter().map(|it| PathBuf::from_iter(it.components())) {
+            // Not even root can read a link to itself.
+            let was_there = fs::rename(&path, &hidden).is_ok();
+            if std::os::unix::fs::symlink(&path, &path).is_err() {
+                continue;
+            }
+            if let Ok(step) = decide() {
+                assert_eq!(step, right, "without {path:?}");
+            }
+
+            fs::remove_file(&path).unwrap();
+            if was_there {
+                fs::rename(&hidden, &path).unwrap();
+            }
+        }
+    }
+
     /// Sets up the D-TA `east` for an HSM that does not exist.
     pub(crate) fn set_up_dta(&self, flags: &str) -> Result {
         let args: SetupArgs = self.args(&format!(
@@ -206,6 +233,28 @@ pub(crate) fn assert_refused<T>(outcome: Result<T>, reason: &str) -> Error {
     );
     assert!(said.contains(reason), "expected {reason:?} in: {said}");
     error
+}
+
+/// Runs an operation, and stops it after `limit` steps. Returns the steps that it has taken.
+pub(crate) fn run_at_most<S: Copy + PartialEq>(
+    limit: usize,
+    last: S,
+    next: impl Fn(&[S]) -> Result<S>,
+    mut act: impl FnMut(S) -> Result,
+) -> Vec<S> {
+    let mut taken = Vec::new();
+    let ended = crate::steps::run_until(last, next, |step| {
+        if taken.len() == limit {
+            return Err(base::error::failed("stopped"));
+        }
+        taken.push(step);
+        act(step)
+    });
+
+    if let Err(error) = ended {
+        assert_eq!(error_chain(&error), "stopped");
+    }
+    taken
 }
 
 /// Every path below `directory`, with its content if it is a file.
@@ -340,6 +389,16 @@ impl TestDta {
         log.append_blocking(AuditEvent::CustomerSuspended(change))
             .unwrap();
         log.checkpoint(sign_as_node).unwrap();
+    }
+
+    /// Appends an entry to this D-TA's log in any directory.
+    pub(crate) fn log_in(&self, directory: &Path, event: AuditEvent) {
+        let options = LogOptions {
+            anchor_dir: None,
+            ..self.log_options()
+        };
+        let (log, _) = AuditLog::open(directory, &self.log_key(), options).unwrap();
+        log.append_blocking(event).unwrap();
     }
 
     pub(crate) fn reshare(&mut self) {

@@ -14,10 +14,6 @@ pub const VERIFIER_USER: &str = "dta-verifier";
 pub const OFFSITE_BACKUP_USER: &str = "dta-copy";
 /// In an instance's directory: the operator's own program, which copies the backup folder off the machine.
 pub const OFFSITE_BACKUP_COMMAND: &str = "copy-backup";
-/// This file is in an instance's directory from the beginning of a ceremony until its records are verified.
-pub const INIT_MARKER: &str = "founding";
-/// This file is in an instance's directory while a restore is under way.
-pub const RESTORE_MARKER: &str = "restoring";
 /// Below the root, every default path of an instance begins with one of these texts.
 pub const PATH_PREFIXES: [&str; 4] = [ETC, "var/lib/dta", "var/backups/dta", "run/dta"];
 

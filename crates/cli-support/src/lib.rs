@@ -36,7 +36,7 @@ pub use instance_args::{
     no_instance_remedy, parse_instance_name, parse_unit_safe_path,
 };
 pub use instance_layout::{
-    INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER,
-    PATH_PREFIXES, RESTORE_MARKER, VERIFIER_USER,
+    Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER, PATH_PREFIXES,
+    VERIFIER_USER,
 };
 pub use server_role::ServerRole;

@@ -21,9 +21,7 @@ use cli_support::instance_files::entries;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::settings::{parse_document, values};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{
-    INIT_MARKER, Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER, ServerRole,
-};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 use login_server::verifier::LoadedVerifierConfig;
 use login_server::verifier::database::SEEN_DIR;
 use quorum::FormatVersion1;
@@ -236,9 +234,7 @@ fn is_world_readable(path: &Path) -> bool {
 /// Whether the file exists only while a command runs.
 fn is_temporary(path: &Path) -> bool {
     let name = file_name(path);
-    name.starts_with('.')
-        || name.ends_with(".new")
-        || [INIT_MARKER, RESTORE_MARKER].contains(&&*name)
+    name.starts_with('.') || name.ends_with(".new") || crate::intent::INTENT_FILES.contains(&&*name)
 }
 
 /// The files without which a restored D-TA may not reach this HSM.

@@ -18,13 +18,13 @@ pub(crate) struct CopyToArgs {
 }
 
 impl CopyToArgs {
-    /// Checks the destination and has later backups copied there, unless an earlier run has.
-    pub(crate) fn apply(&self, instance: &Instance, kind: InstanceKind) -> Result {
+    /// Checks the destination and has later backups copied there, unless an earlier run has. Returns whether this one has.
+    pub(crate) fn apply(&self, instance: &Instance, kind: InstanceKind) -> Result<bool> {
         let Some(directory) = &self.copy_to else {
-            return Ok(());
+            return Ok(false);
         };
         if copy_program::names(instance, kind, directory)? {
-            return Ok(());
+            return Ok(false);
         }
 
         let is_new = !instance.etc(OFFSITE_BACKUP_COMMAND).exists();
@@ -34,7 +34,7 @@ impl CopyToArgs {
             let record = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
             low_level::remove_if_exists(&record).map_err(failed)?;
         }
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -277,8 +277,9 @@ struct ValidatedRenewal<'a> {
 }
 
 impl CertificateRenewal<'_> {
-    /// Installs the certificate unless the listener already has it, so that a guided command can be run again.
-    pub(crate) fn apply(&self, instance: &Instance, listener: &TlsListenerConfig) -> Result {
+    /// Installs the certificate unless the listener already has it, so that a guided command can be run again. Returns
+    /// whether it has.
+    pub(crate) fn apply(&self, instance: &Instance, listener: &TlsListenerConfig) -> Result<bool> {
         let is_there = listener
             .configured_certificate()
             .is_ok_and(|old| match self.source {
@@ -291,13 +292,14 @@ impl CertificateRenewal<'_> {
             .ca_file
             .is_none_or(|file| read_cas(file).ok() == listener.callers.cas().ok());
         if is_there && has_the_ca {
-            return Ok(());
+            return Ok(false);
         }
 
         let checked = self.validate(instance, listener);
         checked
             .map_err(|error| error.context(not_renewed_message(instance, listener)))?
-            .install()
+            .install()?;
+        Ok(true)
     }
 
     fn read_identity(&self, listener: &TlsListenerConfig) -> Result<TlsIdentity> {

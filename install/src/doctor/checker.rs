@@ -113,8 +113,8 @@ impl InstanceChecker<'_> {
 
     pub(super) fn is_being_restored(&self) -> bool {
         let instance = self.instance();
-        with_timeout(move || instance.as_ref().is_some_and(crate::restore::is_unfinished))
-            == Some(true)
+        let unfinished = with_timeout(move || crate::intent::unfinished(&instance?).ok()?);
+        matches!(unfinished, Some(Some(crate::intent::Intent::Restore(_))))
     }
 
     pub(super) fn ok_or_record<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {

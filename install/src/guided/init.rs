@@ -1,9 +1,7 @@
 //! `dta init`: guides the operator from an installed package, through the initial key ceremony, to an unlocked D-TA.
 
-use std::fs::File;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use base::Result;
 use base::error::{conflict, failed};
@@ -13,34 +11,34 @@ use ceremony::change::reshare::Handover;
 use ceremony::cli::{current_set_plan, records};
 use ceremony::keys::key_path;
 use ceremony::unlock::restore_warning::confirm_hsm_takeover;
-use cli_support::instance_files::{create_error, entries};
+use cli_support::instance_files::entries;
 use cli_support::operator_client::{
     OperatorSocketArgs, instance_with_new_manifest, manifest_chain,
 };
 use cli_support::output::{is_json, print_json};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{
-    INIT_MARKER, Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name,
-};
+use cli_support::{Instance, InstanceKind, RootDirArgs, ServerRole, parse_instance_name};
 use operator_protocol::operator::{AuthorityState, CustomerListReply, OperatorOp};
 use operator_protocol::records::RECORDS_DIR;
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
-use rustix::io::FdFlags;
 use state::StateDir;
+use tempfile::NamedTempFile;
 
 use super::TRIAL_WARNING;
+use super::init_progress::{self, InitFacts, InitStep};
 use super::plan::{CeremonyPlanner, ParticipantArgs};
 use super::remote_holders::TemporaryHolder;
 use crate::backup::{self, CopyToArgs, VKEY_FILE};
 use crate::doctor::FindingLevel;
-use crate::hsm_library::{self, LibraryAccess};
+use crate::intent::{INTENT_FILE, Intent, IntentRecord};
 use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::set_up_dta;
 use crate::setup_args::{DtaSetupArgs, ListenArgs};
 use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
+use crate::{facts, hsm_library};
 
 const RENAME_REMEDY: &str =
     "follow \"Another host name\" in /usr/share/doc/dta/guide/dta/install.md";
@@ -120,94 +118,29 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
         return Err(conflict(what).remedy_is(RENAME_REMEDY));
     }
 
-    let is_initialised = instance
-        .default_state_dir(InstanceKind::Dta)
-        .join("state.db")
-        .exists();
-    let before = init.observe()?;
-    if is_initialised {
-        terminal_io::print_line(&format!(
-            "The D-TA {} is already initialised.",
-            instance.name
-        ));
-        init.apply_flags(true)?;
-        args.copy.apply(&instance, InstanceKind::Dta)?;
-    } else {
-        ensure_never_started(&instance)?;
-        init.ensure_no_foreign_records()?;
-        if !args.verbose {
-            let name = &instance.name;
-            steps::begin_step_log(&format!("{name}-init.log"), &format!("dta init {name}"));
-        }
-
-        print_heading(1, 5, "this machine");
-        init.set_up()?;
-        args.copy.apply(&instance, InstanceKind::Dta)?;
-
-        print_heading(2, 5, "the holders and the plan");
-        if init.is_remote {
-            let genesis = steps::private_copy(&init.temporary().prepare(&init.planner())?)?;
-            print_heading(3, 5, "the ceremony");
-            init.run_ceremony(genesis.path(), &[])?;
-        } else {
-            let approvals = init.planner().confirm_plan()?;
-            init.ensure_flags_take_effect()?;
-            print_heading(3, 5, "the ceremony");
-            init.run_ceremony(&init.plan, &approvals)?;
-        }
-    }
-
-    if instance.etc(INIT_MARKER).exists() || args.plan.is_some() || args.out.is_some() {
-        // A ceremony that has just run has shown its fingerprints already.
-        init.verify_records(is_initialised)?;
-    }
-
-    print_heading(4, 5, "the services");
-    let target = InstanceKind::Dta.systemd_target(&instance.name);
-    steps::start_services(&instance, &[&target], &InstanceKind::Dta.roles(), || {
-        init.socket.status().is_ok()
-    })?;
-
-    print_heading(5, 5, "the unlock");
-    let is_handed_over = init.unlock_and_hand_over()?;
-
-    let has_backed_up = backup::back_up_new_instance(&instance, InstanceKind::Dta, is_handed_over)?;
-    steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
-    init.print_summary(has_backed_up || init.observe()? != before)
+    let mut run = InitRun::default();
+    let act = |step| init.act(step, &mut run);
+    steps::run_until(InitStep::Finish, |done| init.next_step(done), act)?;
+    init.print_summary(run.has_changed)
 }
 
-/// What a run can change on a machine, apart from its backups.
-#[derive(PartialEq)]
-struct MachineState {
-    /// The hash of each file in the instance's directory, and of the library's drop-in.
-    files: Vec<(PathBuf, Option<base::Hash>)>,
-    authority: Option<AuthorityState>,
-    /// What systemd says about the units.
-    units: Vec<u8>,
-}
-
-/// Refuses to initialise a D-TA that has an anchor. Only an authority that has run writes one, so its state is lost, or
-/// its disk is not mounted.
-fn ensure_never_started(instance: &Instance) -> Result {
-    let Some(anchor_dir) = instance.resolved_path(ServerRole::Authority, "anchor_dir")? else {
-        return Ok(());
-    };
-    if entries(&anchor_dir)?.is_empty() {
-        return Ok(());
-    }
-
-    let name = &instance.name;
-    let state_dir = instance.path_setting(ServerRole::Authority, "state_dir")?;
-    let state = state_dir.display();
-    Err(conflict(format!(
-        "the D-TA {name} has run before, but {state} has no state.db"
-    ))
-    .remedy_is("mount its disk, or restore the D-TA with `dta restore FOLDER`"))
+/// What the steps of one run pass on to later ones.
+#[derive(Default)]
+struct InitRun {
+    approvals: Vec<PathBuf>,
+    /// With remote holders: the plan of the temporary holder, as this run has written it.
+    genesis: Option<NamedTempFile>,
+    has_held_ceremony: bool,
+    has_handed_over: bool,
+    /// Whether any step has found something to do.
+    has_changed: bool,
 }
 
 struct GuidedInit<'a> {
     instance: &'a Instance,
     args: &'a GuidedInitArgs,
+    record: IntentRecord,
+    state_dir: PathBuf,
     /// The plan that names the real holders.
     plan: PathBuf,
     out: PathBuf,
@@ -238,17 +171,20 @@ impl<'a> GuidedInit<'a> {
         };
         let out = or_named(&args.out, "ceremony");
         let temporary = TemporaryHolder { out: &out };
-        let is_remote = args.remote_holders || temporary.has_begun();
+        let is_remote = args.remote_holders || temporary.has_begun()?;
 
         // Nobody must approve a draft by mistake, so it does not get the plan's usual name.
         let mut plan = or_named(&args.plan, "plan.toml");
-        if is_remote && args.plan.is_none() && !plan.exists() {
+        if is_remote && args.plan.is_none() && !facts::exists(&plan)? {
             plan = temporary.draft();
         }
 
+        let state_dir = instance.resolved_path(ServerRole::Authority, "state_dir")?;
         Ok(Self {
             instance,
             args,
+            record: IntentRecord::of(instance),
+            state_dir: state_dir.unwrap_or_else(|| instance.default_state_dir(InstanceKind::Dta)),
             plan,
             out,
             is_remote,
@@ -262,72 +198,102 @@ impl<'a> GuidedInit<'a> {
     }
 
     /// The plan that the initial key ceremony carries out.
-    fn genesis_plan(&self) -> PathBuf {
+    fn genesis_plan(&self) -> Result<PathBuf> {
         let temporary = self.temporary().plan();
-        if temporary.exists() {
-            temporary
-        } else {
-            self.plan.clone()
-        }
-    }
-
-    fn observe(&self) -> Result<MachineState> {
-        let mut files = entries(&self.instance.config_dir()).unwrap_or_default();
-        files.push(LibraryAccess::file(self.instance));
-        files.sort();
-        let with_hash = |file: PathBuf| {
-            let content = files::read(&file, MAX_FILE_LEN).ok();
-            (file, content.map(|bytes| base::sha256(&bytes)))
-        };
-
-        let mut units = Vec::new();
-        if self.instance.has_systemd() {
-            let shown = Command::new("systemctl")
-                .args(["show", "--property=ActiveState,UnitFileState"])
-                .arg(InstanceKind::Dta.systemd_target(&self.instance.name))
-                .args(
-                    InstanceKind::Dta
-                        .roles()
-                        .map(|role| self.instance.unit(role)),
-                )
-                .output();
-            units = shown.map_err(failed)?.stdout;
-        }
-
-        Ok(MachineState {
-            files: files.into_iter().map(with_hash).collect(),
-            authority: self.socket.status().ok().map(|status| status.state),
-            units,
+        Ok(match facts::exists(&temporary)? {
+            true => temporary,
+            false => self.plan.clone(),
         })
     }
 
-    fn set_up(&self) -> Result {
-        // Setup writes these last.
-        let has_token = !self.instance.etc("softhsm2.conf").exists()
-            || !entries(&self.instance.softhsm_dir())?.is_empty();
-        let has_chain = load_proxy_config(self.instance)
-            .is_some_and(|proxy| proxy.tls_cert.exists() && proxy.tls_key.exists());
+    fn next_step(&self, done: &[InitStep]) -> Result<InitStep> {
+        let intent = self.record.observe()?;
+        let anchor_dir = (self.instance).resolved_path(ServerRole::Authority, "anchor_dir")?;
+        let anchors = anchor_dir.as_deref().map(entries).transpose()?;
+        let facts = InitFacts {
+            state_dir: self.state_dir.clone(),
+            is_initialised: facts::exists(&self.state_dir.join("state.db"))?,
+            has_anchor: anchors.is_some_and(|files| !files.is_empty()),
+            leftover: self.leftovers()?.into_iter().next(),
+            names_records: self.args.plan.is_some() || self.args.out.is_some(),
+        };
+        init_progress::next(intent.as_ref(), &facts, done)
+    }
 
-        if self.instance.etc("pin").exists() && has_token && has_chain {
+    fn act(&self, step: InitStep, run: &mut InitRun) -> Result {
+        let instance = self.instance;
+        run.has_changed |= match step {
+            InitStep::SetUp => self.set_up().map(|()| true)?,
+            InitStep::ConfirmPlan => self.confirm_plan(run).map(|()| true)?,
+            InitStep::Begin => self.begin().map(|()| true)?,
+            InitStep::HoldCeremony => {
+                self.hold_ceremony(run)?;
+                run.has_held_ceremony = true;
+                true
+            }
+            InitStep::ApplyFlags => {
+                let name = &instance.name;
+                terminal_io::print_line(&format!("The D-TA {name} is already initialised."));
+                self.apply_flags(true)? | self.args.copy.apply(instance, InstanceKind::Dta)?
+            }
+            // A ceremony that has just run has shown its fingerprints already.
+            InitStep::AcceptRecords => {
+                self.accept_records(!run.has_held_ceremony).map(|()| true)?
+            }
+            InitStep::CheckRecords => self.check_records().map(|()| false)?,
+            InitStep::StartServices => self.start_services()?,
+            InitStep::Unlock => self.unlock()?,
+            InitStep::HandOver => {
+                run.has_handed_over = self.hand_over()?;
+                run.has_handed_over
+            }
+            InitStep::Finish => {
+                let has_backed_up =
+                    backup::back_up_new_instance(instance, InstanceKind::Dta, run.has_handed_over)?;
+                steps::run_doctor(instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
+                has_backed_up
+            }
+        };
+        Ok(())
+    }
+
+    fn set_up(&self) -> Result {
+        let instance = self.instance;
+        if !self.args.verbose {
+            let name = &instance.name;
+            steps::begin_step_log(&format!("{name}-init.log"), &format!("dta init {name}"));
+        }
+        print_heading(1, 5, "this machine");
+
+        // Setup writes these last.
+        let has_own_token = facts::exists(&instance.etc("softhsm2.conf"))?;
+        let has_token = !has_own_token || !entries(&instance.softhsm_dir())?.is_empty();
+        let has_chain = match load_proxy_config(instance) {
+            Some(proxy) => facts::exists(&proxy.tls_cert)? && facts::exists(&proxy.tls_key)?,
+            None => false,
+        };
+
+        if facts::exists(&instance.etc("pin"))? && has_token && has_chain {
             self.apply_flags(false)?;
-            let directory = self.instance.config_dir();
+            let directory = instance.config_dir();
             terminal_io::print_line(&format!("It is set up in {}.", directory.display()));
-            if !self.instance.etc("softhsm2.conf").exists() {
-                hsm_library::ensure_configured_usable(self.instance)?;
+            if !has_own_token {
+                hsm_library::ensure_configured_usable(instance)?;
             }
         } else {
-            set_up_dta(self.instance, &self.args.dta, &self.args.listener)?;
+            set_up_dta(instance, &self.args.dta, &self.args.listener)?;
         }
 
         self.print_address(step_log::print_step_line);
         if self.instance.is_trial() {
             print_wrapped("TRIAL: ", TRIAL_WARNING);
         }
-        steps::check_hsm_access(self.instance)
+        steps::check_hsm_access(instance)?;
+        self.args.copy.apply(instance, InstanceKind::Dta).map(drop)
     }
 
-    /// Applies the flags to a machine that an earlier run has set up.
-    fn apply_flags(&self, is_initialised: bool) -> Result {
+    /// Applies the flags to a machine that an earlier run has set up. Returns whether they have changed an initialised one.
+    fn apply_flags(&self, is_initialised: bool) -> Result<bool> {
         let GuidedInitArgs {
             dta,
             listener,
@@ -341,8 +307,9 @@ impl<'a> GuidedInit<'a> {
             self.ensure_flags_are_in_force()?;
         }
 
+        let grants_access = !dta.access.is_granted(self.instance)?;
         dta.apply(self.instance, is_initialised)?;
-        listener.apply(self.instance, ServerRole::Proxy, is_initialised)
+        Ok(listener.apply(self.instance, ServerRole::Proxy, is_initialised)? || grants_access)
     }
 
     /// Compares the flags with the people who hold the D-TA now, whatever its first plan said.
@@ -361,8 +328,8 @@ impl<'a> GuidedInit<'a> {
         }
 
         let instance = Some(self.instance);
-        let state = self.instance.default_state_dir(InstanceKind::Dta);
-        let records = records::read(&state.join(RECORDS_DIR), instance, &chain)?;
+
+        let records = records::read(&self.state_dir.join(RECORDS_DIR), instance, &chain)?;
         let approval =
             current_set_plan::find(&records, instance, &chain).and_then(|it| it.approval);
         self.args
@@ -372,11 +339,11 @@ impl<'a> GuidedInit<'a> {
 
     /// The manifests, from the authority if it runs, and otherwise from its state.
     fn read_chain(&self) -> Result<ManifestChain> {
-        if self.socket.status().is_ok() {
+        if facts::authority(&self.socket)?.is_some() {
             return manifest_chain(&self.socket);
         }
-        let directory = self.instance.default_state_dir(InstanceKind::Dta);
-        let open = || Ok(StateDir::open(&directory).map(|state| state.chain().clone()));
+        let directory = &self.state_dir;
+        let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
         let opened = self.instance.run_as_user(InstanceKind::Dta.user(), open)?;
         opened.map_err(|error| {
             failed("cannot read the current holders")
@@ -385,10 +352,23 @@ impl<'a> GuidedInit<'a> {
         })
     }
 
-    /// Has the D-TA unlocked, and takes the next step of its handover. Returns whether this run has ended a handover.
-    fn unlock_and_hand_over(&self) -> Result<bool> {
+    /// Returns whether a service was not running yet.
+    fn start_services(&self) -> Result<bool> {
+        print_heading(4, 5, "the services");
+        let target = InstanceKind::Dta.systemd_target(&self.instance.name);
+        let roles = InstanceKind::Dta.roles();
+        let was_down = steps::needs_starting(self.instance, &[&target], &roles)?;
+        steps::start_services(self.instance, &[&target], &roles, || {
+            self.socket.status().is_ok()
+        })?;
+        Ok(was_down)
+    }
+
+    /// Returns whether the D-TA was sealed.
+    fn unlock(&self) -> Result<bool> {
+        print_heading(5, 5, "the unlock");
         let temporary = self.temporary();
-        let mut chain = manifest_chain(&self.socket)?;
+        let chain = manifest_chain(&self.socket)?;
         let is_temporary = temporary_holder::is_in(chain.current());
         let mut keys = self.keys.clone();
         if is_temporary {
@@ -405,8 +385,17 @@ impl<'a> GuidedInit<'a> {
             // The temporary holder is the operator, who needs no warning of a restore.
             new_log: is_temporary.then(|| chain.authority_id()),
         };
-        confirm_hsm_takeover(&self.socket.status()?, self.args.take_over_hsm)?;
+        let status = self.socket.status()?;
+        confirm_hsm_takeover(&status, self.args.take_over_hsm)?;
         unlock.run()?;
+        Ok(status.state != AuthorityState::Unlocked)
+    }
+
+    /// Takes the next step of a handover to remote holders. Returns whether this run has ended one.
+    fn hand_over(&self) -> Result<bool> {
+        let temporary = self.temporary();
+        let mut chain = manifest_chain(&self.socket)?;
+        let is_temporary = temporary_holder::is_in(chain.current());
 
         // The temporary share stays until the handover's last step.
         let began_temporary = temporary_holder::is_in(&chain.manifests()[0].manifest);
@@ -437,7 +426,15 @@ impl<'a> GuidedInit<'a> {
         temporary.remove_files(self.instance, &chain).map(|()| true)
     }
 
-    fn ensure_flags_take_effect(&self) -> Result {
+    fn confirm_plan(&self, run: &mut InitRun) -> Result {
+        print_heading(2, 5, "the holders and the plan");
+        if self.is_remote {
+            let genesis = self.temporary().prepare(&self.planner())?;
+            run.genesis = Some(steps::private_copy(&genesis)?);
+            return Ok(());
+        }
+
+        run.approvals = self.planner().confirm_plan()?;
         let plan = self
             .planner()
             .ensure_flags_match_plan("omit that flag; only a reshare changes the holders")?;
@@ -490,39 +487,8 @@ impl<'a> GuidedInit<'a> {
         }
     }
 
-    /// Refuses the files of a ceremony that no earlier run of this command has begun.
-    fn ensure_no_foreign_records(&self) -> Result {
-        let has_begun = self.instance.etc(INIT_MARKER).exists();
-        let Some(file) = self.leftovers()?.into_iter().find(|_| !has_begun) else {
-            return Ok(());
-        };
-
-        let remedy = match file.starts_with(&self.out) {
-            true => format!(
-                "check who created it. Then move the folder {} elsewhere, or pass a different --out",
-                self.out.display()
-            ),
-            false => "check who created it, and then move it elsewhere".to_owned(),
-        };
-        Err(conflict(format!("{} already exists", file.display())).remedy_is(remedy))
-    }
-
-    fn run_ceremony(&self, plan: &Path, approvals: &[PathBuf]) -> Result {
-        // The questions may have been open for long.
-        self.ensure_no_foreign_records()?;
-
-        let marker = self.instance.etc(INIT_MARKER);
-        let lock = File::create(&marker).map_err(create_error(&marker))?;
-        if lock.try_lock().is_err() {
-            return Err(
-                conflict("this D-TA's ceremony is under way in another process")
-                    .remedy_is("wait for it to finish, and run the same command again"),
-            );
-        }
-        // The ceremony inherits the lock, since it may outlive this process.
-        rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
-
-        self.move_leftovers_aside()?;
+    fn hold_ceremony(&self, run: &InitRun) -> Result {
+        self.record.share_lock()?;
         if step_log::is_active() {
             // A real HSM may take a minute before the first holder is called.
             terminal_io::print_line("Testing the HSM, and generating the keys...");
@@ -534,14 +500,15 @@ impl<'a> GuidedInit<'a> {
             (keys, passphrases) = (vec![key], vec![passphrase]);
         }
         let ceremony = DtaSubprocess::new("ceremony run")?
-            .arg(plan)
-            .with(
-                "--state-dir",
-                [self.instance.default_state_dir(InstanceKind::Dta)],
+            .arg(
+                run.genesis
+                    .as_ref()
+                    .map_or(self.plan.as_path(), NamedTempFile::path),
             )
+            .with("--state-dir", [&self.state_dir])
             .with("--hsm-config", [self.instance.config_file(ServerRole::Hsm)])
             .with("--out", [&self.out])
-            .with("--approval", approvals)
+            .with("--approval", &run.approvals)
             .with("--holder-key", keys)
             .with("--passphrase-file", passphrases)
             .with("--so-pin-file", &self.args.so_pin_file);
@@ -562,13 +529,16 @@ impl<'a> GuidedInit<'a> {
                     && (name.ends_with(".share") || name.contains(".paper"))
         };
 
-        let mut left = entries(&self.instance.default_state_dir(InstanceKind::Dta))?;
+        let mut left = entries(&self.state_dir)?;
         left.extend(entries(&self.out)?.into_iter().filter(is_ours));
         Ok(left)
     }
 
-    /// A ceremony that fails removes what it has made, but one that is killed cannot.
-    fn move_leftovers_aside(&self) -> Result {
+    fn begin(&self) -> Result {
+        print_heading(3, 5, "the ceremony");
+        self.record.begin(Intent::Initialise)?;
+
+        // A ceremony that fails removes what it has made, but one that is killed cannot.
         let Some(aside) = steps::move_aside(self.instance, self.leftovers()?)? else {
             return Ok(());
         };
@@ -582,40 +552,44 @@ impl<'a> GuidedInit<'a> {
         Ok(())
     }
 
-    fn verify_records(&self, show_fingerprints: bool) -> Result {
-        let marker = self.instance.etc(INIT_MARKER);
-        if !self.out.exists() && !marker.exists() {
-            let what = format!("the ceremony's records are not in {}", self.out.display());
-            return Err(conflict(what).remedy_is("omit --plan and --out"));
-        }
-        if !self.out.exists() {
+    fn accept_records(&self, show_fingerprints: bool) -> Result {
+        if !facts::exists(&self.out)? {
             let what = format!(
                 "the ceremony's records are not verified yet, and {} is not here",
                 self.out.display()
             );
             return Err(failed(what).remedy_is(format!(
                 "run this command in the ceremony's directory. If you have verified the records by hand, remove {}",
-                marker.display()
+                self.instance.etc(INTENT_FILE).display()
             )));
         }
 
-        let plan = self.genesis_plan();
-        if !plan.exists() && !marker.exists() {
-            let what = format!(
-                "the ceremony's records cannot be checked without {}",
-                plan.display()
-            );
-            return Err(conflict(what).remedy_is("omit --plan and --out"));
-        }
+        self.verify_records(show_fingerprints)?;
+        self.record.end()
+    }
 
+    fn check_records(&self) -> Result {
+        let plan = self.genesis_plan()?;
+        let what = if !facts::exists(&self.out)? {
+            format!("are not in {}", self.out.display())
+        } else if !facts::exists(&plan)? {
+            format!("cannot be checked without {}", plan.display())
+        } else {
+            return self.verify_records(true);
+        };
+        Err(conflict(format!("the ceremony's records {what}")).remedy_is("omit --plan and --out"))
+    }
+
+    fn verify_records(&self, show_fingerprints: bool) -> Result {
+        let plan = self.genesis_plan()?;
         steps::verify_records(&self.out, &plan, show_fingerprints)?;
 
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
-        if !self.instance.etc(VKEY_FILE).exists() {
+        if !facts::exists(&self.instance.etc(VKEY_FILE))? {
             let key = files::read(&self.out.join(VKEY_FILE), MAX_FILE_LEN)?;
             files::create(&self.instance.etc(VKEY_FILE), &key, FileVisibility::Public)?;
         }
-        files::low_level::remove_if_exists(&marker).map_err(failed)
+        Ok(())
     }
 
     fn print_summary(&self, changed: bool) -> Result {
@@ -627,7 +601,7 @@ impl<'a> GuidedInit<'a> {
                 "authority_id": manifest_chain(&self.socket)?.authority_id(),
                 "trial": is_trial,
                 "changed": changed,
-                "plan": self.genesis_plan(),
+                "plan": self.genesis_plan()?,
                 "out": self.out,
             }));
         }
@@ -675,7 +649,7 @@ fn load_proxy_config(instance: &Instance) -> Option<proxy::Config> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::TestMachine;
+    use crate::testing::{TestMachine, assert_refused, run_at_most};
 
     /// Runs `dta init`. The flag `--softhsm` ends a run that no earlier check has refused.
     fn init(machine: &TestMachine, flags: &str) -> Result {
@@ -726,24 +700,87 @@ mod tests {
         let instance = machine.instance("east");
         let args = machine.args("east --out ~/out");
         let init = GuidedInit::new(&instance, &args).unwrap();
+        let after_questions = || init.next_step(&[InitStep::SetUp, InitStep::ConfirmPlan]);
         let share = machine.write("out/east-alice.share", "");
-        machine.assert_refuses("check who created it", || {
-            init.run_ceremony(&init.plan, &[])
-        });
+        assert_refused(after_questions(), "check who created it");
 
         std::fs::remove_file(share).unwrap();
-        let lock = File::create(instance.etc(INIT_MARKER)).unwrap();
-        lock.lock().unwrap();
-        machine.assert_refuses("under way in another process", || {
-            init.run_ceremony(&init.plan, &[])
-        });
+        let other = IntentRecord::of(&instance);
+        other.begin(Intent::Initialise).unwrap();
+        assert_refused(after_questions(), "under way in another process");
+    }
+
+    /// What needs an HSM, a holder or a service is replaced by what it leaves on disk.
+    #[test]
+    fn an_initialisation_resumes_after_any_step_and_never_guesses_a_fact() {
+        use InitStep::*;
+        let all = [
+            SetUp,
+            ConfirmPlan,
+            Begin,
+            HoldCeremony,
+            AcceptRecords,
+            StartServices,
+            Unlock,
+            HandOver,
+            Finish,
+        ];
+
+        for stop in 1..all.len() {
+            let machine = TestMachine::with_dta_files("");
+            let instance = machine.instance("east");
+            let args = machine.args("east --out ~/out");
+            let written = ["var/lib/dta/east/state.db", "out/manifest.json"];
+            let run = |limit| {
+                let init = GuidedInit::new(&instance, &args).unwrap();
+                run_at_most(
+                    limit,
+                    Finish,
+                    |done| init.next_step(done),
+                    |step| match step {
+                        Begin => init.begin(),
+                        HoldCeremony => {
+                            written
+                                .iter()
+                                .for_each(|file| drop(machine.write(file, "")));
+                            Ok(())
+                        }
+                        AcceptRecords => init.record.end(),
+                        _ => Ok(()),
+                    },
+                )
+            };
+            assert_eq!(run(stop), all[..stop]);
+
+            let facts = [
+                written[0],
+                "var/lib/dta/east",
+                "var/lib/dta-anchor/east",
+                "etc/dta/east/authority.toml",
+                "etc/dta/east/intent.json",
+                "out",
+            ];
+            machine.assert_never_guesses(&facts.map(|it| machine.path(it)), || {
+                let init = GuidedInit::new(&instance, &args)?;
+                Ok([init.next_step(&[])?, init.next_step(&[ApplyFlags])?])
+            });
+
+            let rest = match stop {
+                ..4 => all.to_vec(),
+                4 => [&[ApplyFlags], &all[4..]].concat(),
+                _ => [&[ApplyFlags, CheckRecords], &all[5..]].concat(),
+            };
+            assert_eq!(run(all.len()), rest);
+        }
     }
 
     #[test]
     fn a_d_ta_does_not_start_before_its_records_are_verified() {
         let machine = TestMachine::with_dta_files("");
         machine.write("var/lib/dta/east/state.db", "");
-        machine.write(machine.instance("east").etc(INIT_MARKER), "");
+        let record = IntentRecord::of(&machine.instance("east"));
+        record.begin(Intent::Initialise).unwrap();
+        drop(record);
         machine.assert_refuses("records are not verified yet", || {
             initialise(machine.args("east --out ~/out"))
         });

@@ -9,6 +9,7 @@ mod accept;
 mod answers;
 mod change;
 mod init;
+mod init_progress;
 mod join;
 mod key_change_record;
 mod new_keys;

@@ -25,6 +25,7 @@ use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
 
 use super::plan::CeremonyPlanner;
+use crate::facts;
 use crate::unlock::{ScriptedHolderKey, find_share_file};
 
 /// The files of the temporary holder.
@@ -55,8 +56,8 @@ impl TemporaryHolder<'_> {
     }
 
     /// Whether an earlier run has chosen remote holders.
-    pub(super) fn has_begun(&self) -> bool {
-        self.draft().exists() || self.plan().exists()
+    pub(super) fn has_begun(&self) -> Result<bool> {
+        Ok(facts::exists(&self.draft())? || facts::exists(&self.plan())?)
     }
 
     /// Has the operator agree to the plan of the real people, and prepares the genesis. Returns the genesis plan.
@@ -88,7 +89,7 @@ impl TemporaryHolder<'_> {
     /// Refuses to go on in a directory that lacks the temporary key.
     pub(super) fn ensure_here(&self) -> Result {
         let (key, _) = self.key();
-        if key.exists() {
+        if facts::exists(&key)? {
             return Ok(());
         }
         Err(conflict(format!(
@@ -116,8 +117,12 @@ impl TemporaryHolder<'_> {
 
         // `dta reshare --cancel` has withdrawn the agreement, or a release that kept none has begun the handover.
         let agreed = Handover::agreed_plan_file(planner.instance);
-        if !agreed.try_exists().map_err(failed)? {
-            agree_to_plan(if plan.exists() { &of_handover } else { planner })?;
+        if !facts::exists(&agreed)? {
+            agree_to_plan(if facts::exists(&plan)? {
+                &of_handover
+            } else {
+                planner
+            })?;
         }
         let agreed = handover.write_plan(&files::read_text(&agreed, MAX_FILE_LEN)?)?;
         remove(&self.draft())?;

@@ -1,13 +1,11 @@
 //! `dta login start`: from the D-TAs' answers to a running login with a console and its first administrator.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility};
-use base::{ExitKind, Hash, Result};
+use base::{ExitKind, Result};
 use cli_support::confirmation::{Question, confirm};
-use cli_support::instance_files::entries;
 use cli_support::output::{is_json, print_json};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
@@ -26,6 +24,7 @@ use super::answers::{self, ReceivedAnswer, name_and_address};
 use super::change::{MembershipChange, describe_threshold, has_endpoint_changed, majority};
 use crate::backup::{self, CopyToArgs, recovery_key};
 use crate::doctor::FindingLevel;
+use crate::facts;
 use crate::login_selector::LoginSelector;
 use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::console::{ADMINISTRATORS, ConsoleSetup, ConsoleSetupArgs};
@@ -110,8 +109,6 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         recovery_key::ensure_absent_or_own(&instance, &usual_recovery_key(&instance))?;
     }
 
-    let config_before = hash_config_files(&instance)?;
-
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
     let is_pinned = instance.has_role(ServerRole::Verifier);
     let admin = match is_pinned {
@@ -122,8 +119,9 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         check_pinned_dtas(&instance, &answers)?;
     }
 
+    let mut changed = true;
     if is_pinned && instance.has_role(ServerRole::Console) {
-        apply_flags(&instance, args)?;
+        changed = apply_flags(&instance, args)?;
         let directory = instance.config_dir();
         terminal_io::print_line(&format!(
             "This login service is already set up in {}.",
@@ -157,8 +155,9 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
         setup::set_up(&instance, &args.login, &args.listener, &login)
             .map_err(answers::with_guided_remedy)?;
     }
+    changed |= !recovery_key::is_configured(&instance);
     ensure_recovery_key(&instance, args)?;
-    args.copy.apply(&instance, InstanceKind::Login)?;
+    changed |= args.copy.apply(&instance, InstanceKind::Login)?;
 
     print_heading(3, 4, "the services");
     let units = [
@@ -167,16 +166,16 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     ];
     let roles = InstanceKind::Login.roles();
     let units = [units[0].as_str(), &units[1]];
-    let starts_services = steps::needs_starting(&instance, &units, &roles)?;
+    changed |= steps::needs_starting(&instance, &units, &roles)?;
     steps::start_services(&instance, &units, &roles, || {
         steps::is_login_ready(&instance)
     })?;
 
-    let has_backed_up = backup::back_up_new_instance(&instance, InstanceKind::Login, false)?;
+    changed |= backup::back_up_new_instance(&instance, InstanceKind::Login, false)?;
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
     let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    form_group(&instance, args)?;
+    changed |= form_group(&instance, args)?;
 
     print_heading(4, 4, "the first administrator");
     let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
@@ -184,10 +183,7 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     backup::print_what_to_keep(&instance, InstanceKind::Login);
     steps::print_remaining_steps(&instance);
 
-    let changed = starts_services
-        || has_backed_up
-        || matches!(first, FirstAdminOutcome::Invited { .. })
-        || hash_config_files(&instance)? != config_before;
+    changed |= matches!(first, FirstAdminOutcome::Invited { .. });
     print_summary(&instance, &request.issuer, &first, changed)?;
 
     match admin.filter(|_| matches!(first, FirstAdminOutcome::NobodyInvited)) {
@@ -201,25 +197,14 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     }
 }
 
-/// The hash of each file in the configuration's directory, where every step but the start of the services, the backup
-/// and the invitation leaves its result.
-fn hash_config_files(instance: &Instance) -> Result<BTreeMap<PathBuf, Hash>> {
-    let mut hashes = BTreeMap::new();
-    for path in entries(&instance.config_dir())? {
-        if let Ok(contents) = std::fs::read(&path) {
-            hashes.insert(path, base::sha256(&contents));
-        }
-    }
-    Ok(hashes)
-}
-
-/// Applies the flags to a login service that is already set up.
-fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result {
+/// Applies the flags to a login service that is already set up. Returns whether anything has changed.
+fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result<bool> {
     args.login.ensure_matches_config(instance)?;
     let is_in_use = BackupStampFile::LastBackup
         .age(&instance.backup_folder(InstanceKind::Login))
         .is_some();
-    args.listener
+    let has_changed = args
+        .listener
         .apply(instance, ServerRole::Portal, is_in_use)?;
 
     // Behind a reverse proxy, only the console needs the CA.
@@ -234,7 +219,7 @@ fn apply_flags(instance: &Instance, args: &LoginStartArgs) -> Result {
             &instance.etc(&copy),
         )?;
     }
-    args.console.apply(instance)
+    Ok(args.console.apply(instance)? || has_changed)
 }
 
 fn usual_recovery_key(instance: &Instance) -> PathBuf {
@@ -262,8 +247,9 @@ fn ensure_recovery_key(instance: &Instance, args: &LoginStartArgs) -> Result {
     }
 }
 
-/// Offers a group if there are three D-TAs or more, or goes on with one that an earlier run has begun.
-fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
+/// Offers a group if there are three D-TAs or more, or goes on with one that an earlier run has begun. Returns whether it
+/// has done either.
+fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result<bool> {
     let change = MembershipChange::new(instance, args.no_wait)?;
     let pinned = change.load_pins()?;
     let parties = pinned.dtas.len();
@@ -276,11 +262,11 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
             ))
             .remedy_is(format!("run `dta login change --threshold {given}`")));
         }
-        (_, Some(_)) if change.is_finished() => return Ok(()),
+        (_, Some(_)) if change.is_finished() => return Ok(false),
         (Some(_), Some(_)) => {
             change.activate()?;
             MembershipChange::confirm_finish(args.yes)?;
-            return change.finish();
+            return change.finish().map(|()| true);
         }
         // Another command may have made this split, and nobody has asked this one to wipe a key.
         (None, Some(_)) => {
@@ -288,10 +274,10 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
                 "note: ",
                 "this machine has no record that the last key split is finished. To finish it, run `dta login change`.",
             );
-            return Ok(());
+            return Ok(false);
         }
         (Some(given), None) => given,
-        (None, None) if parties < 3 => return Ok(()),
+        (None, None) if parties < 3 => return Ok(false),
         (None, None) => {
             let threshold = majority(parties);
             let what = format!(
@@ -306,7 +292,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
                     "",
                     &format!("To form the group, run `dta login change --threshold {threshold}`."),
                 );
-                return Ok(());
+                return Ok(false);
             }
             threshold
         }
@@ -314,7 +300,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result {
 
     change.split(&[], &[], threshold)?;
     change.activate()?;
-    change.finish()
+    change.finish().map(|()| true)
 }
 
 fn ask_for_admin(given: Option<String>) -> Result<String> {
@@ -498,7 +484,7 @@ fn print_summary(
         ));
     }
 
-    if instance.etc("ca.pem").exists() {
+    if facts::exists(&instance.etc("ca.pem"))? {
         let ca = instance.etc("ca.pem");
         print_wrapped(
             "",

@@ -102,18 +102,19 @@ impl LibraryAccess {
         self.grant(instance)
     }
 
+    /// Whether the service has all of this access already.
+    pub(crate) fn is_granted(&self, instance: &Instance) -> Result<bool> {
+        Ok(self.is_empty() || self.clone().without(&Self::granted(instance)?).is_empty())
+    }
+
     /// Adds this access to what the service has.
     pub(crate) fn grant(&self, instance: &Instance) -> Result {
-        if self.is_empty() {
+        if self.is_granted(instance)? {
             return Ok(());
         }
         let granted = Self::granted(instance)?;
         let new = self.clone().without(&granted);
         new.ensure_exists()?;
-
-        if new.is_empty() {
-            return Ok(());
-        }
 
         // A ceremony loads the library outside the unit, with the groups of the service's user. That comes first, so
         // that the drop-in never names a group which the user lacks.

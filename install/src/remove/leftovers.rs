@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::conflict;
 use cli_support::instance_files::entries;
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER};
+use cli_support::{Instance, InstanceKind};
 
 use super::{inventory, unfinished_folder, working_files};
 use crate::backup::file_name;
@@ -31,7 +31,7 @@ pub(crate) enum SetupCommand {
 pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result {
     ensure_no_removal_under_way(instance)?;
     // An instance of the other kind may have this name. Its files are in use, so never advise removing them.
-    if instance.is_configured() || instance.etc(RESTORE_MARKER).exists() {
+    if instance.is_configured() || crate::intent::unfinished(instance)?.is_some() {
         return Ok(());
     }
 

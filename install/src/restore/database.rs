@@ -7,26 +7,28 @@ use base::error::{refused, usage};
 use base::plural::pluralise;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io;
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER, ServerRole, output};
+use cli_support::{Instance, InstanceKind, ServerRole, output};
 use login::{BackupTrust, LoginRestoreReport, NewerRestrictions};
 use login_server::verifier::{LoadedVerifierConfig, database};
 
 use super::args::{PostgresArgs, RestoreArgs};
 use super::backup_source::BackupSource;
+use crate::{facts, intent};
 
 /// Whether the operator wants only the database. One file of a backup folder means the whole login service, unless that
 /// is already on this machine.
-pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> bool {
+pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> Result<bool> {
     let flags = &args.login;
     if source.configuration.is_none()
         || flags.unverified
         || flags.discard_restrictions
         || flags.config.is_some()
     {
-        return true;
+        return Ok(true);
     }
-    let is_here = explicit_config(args).is_some() || has_login(args);
-    is_here && !args.path.is_dir() && args.login.recovery_key.is_none()
+    Ok(flags.recovery_key.is_none()
+        && !facts::is_dir(&args.path)?
+        && (explicit_config(args).is_some() || has_login(args)?))
 }
 
 fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
@@ -34,18 +36,20 @@ fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
     args.login.config.clone().or(variable.map(PathBuf::from))
 }
 
-fn has_login(args: &RestoreArgs) -> bool {
-    let is_whole = |instance: &Instance| {
-        instance.has_role(ServerRole::Verifier) && !instance.etc(RESTORE_MARKER).exists()
-    };
-    Instance::all(&args.instance.root).is_ok_and(|all| all.iter().any(is_whole))
+fn has_login(args: &RestoreArgs) -> Result<bool> {
+    for instance in Instance::all(&args.instance.root)? {
+        if instance.has_role(ServerRole::Verifier) && intent::unfinished(&instance)?.is_none() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     let file = source.state.display();
     let config = match explicit_config(args) {
         Some(config) => config,
-        None if has_login(args) => args
+        None if has_login(args)? => args
             .instance
             .find(InstanceKind::Login)?
             .config_file(ServerRole::Verifier),
@@ -91,11 +95,12 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     }
 
     // Whoever names a folder has not seen which file that means.
-    if args.path.is_dir() {
+    let is_folder = facts::is_dir(&args.path)?;
+    if is_folder {
         terminal_io::print_diagnostic("", &format!("The newest backup in this folder is {file}."));
     }
     confirm(
-        args.yes || !args.path.is_dir(),
+        args.yes || !is_folder,
         Question::RestoreDatabase,
         "nothing was changed",
     )?;

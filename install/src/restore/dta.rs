@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
 use audit::files::anchor_path;
-use base::error::{conflict, error_chain, refused, usage};
+use base::error::{conflict, error_chain, failed, refused, usage};
 use base::plural::pluralise;
 use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
@@ -27,11 +27,13 @@ use state::{StateDir, StateError};
 
 use super::backup_source::BackupSource;
 use super::old_log::RestoredLogStart;
-use super::progress::RestoreStage;
+use super::progress::{DtaFacts, DtaStep, RestoreStage, next_for_dta};
 use super::state_swap::{STATE_FILE, StagingDirs};
 use super::{InstanceRestore, RestoreArgs, config_files, print_losses};
 use crate::backup::{ConfigBackup, print_what_to_keep};
+use crate::facts;
 use crate::hsms::other_sockets;
+use crate::intent::INTENT_FILE;
 use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
 
@@ -95,7 +97,8 @@ fn find_instance_name(
     let matches_backup = |instance: &Instance| {
         let anchor = instance.path_setting(ServerRole::Authority, "anchor_dir");
         anchor.is_ok_and(|anchor| {
-            instance.name == own_name || anchor_path(&anchor, key.origin()).exists()
+            instance.name == own_name
+                || facts::exists(&anchor_path(&anchor, key.origin())).unwrap_or(false)
         })
     };
     let found = args
@@ -201,103 +204,159 @@ impl<'a> DtaRestore<'a> {
     }
 
     fn run(&self) -> Result {
-        let Self {
-            restore,
-            instance,
-            flags,
-            ..
-        } = *self;
+        let mut log = None;
+        let act = |step| self.act(step, &mut log);
+        steps::run_until(DtaStep::Finish, |done| self.next_step(done), act)
+    }
 
-        let is_state_restored = self.resume_earlier_run()?;
-        let is_under_way = restore.is_resuming(is_state_restored)?;
-        if restore.was_set_up() || is_under_way {
-            let anchor = flags
-                .anchor_dir
-                .as_ref()
-                .map(|it| it.display())
-                .filter(|_| instance.has_role(ServerRole::Authority));
-            instance.ensure_setting("--anchor-dir", anchor, ServerRole::Authority, "anchor_dir")?;
+    pub(super) fn next_step(&self, done: &[DtaStep]) -> Result<DtaStep> {
+        self.restore.record.observe()?;
+        let intent = self.restore.intent();
+
+        let authority = facts::authority(&self.socket)?;
+        let stage = match intent {
+            Some(_) => {
+                RestoreStage::observe(&self.staging, authority.as_ref(), |it| self.is_whole(it))?
+            }
+            None => RestoreStage::Over,
+        };
+        let facts = DtaFacts {
+            backup: self.restore.observe_backup()?,
+            stage,
+            has_old_files: !self.staging.old_files()?.is_empty(),
+            authority,
+        };
+        next_for_dta(intent.as_ref(), &facts, done)
+    }
+
+    /// `log` is the complete log, once the check of the machine has found that it has survived.
+    pub(super) fn act(&self, step: DtaStep, log: &mut Option<PathBuf>) -> Result {
+        match step {
+            DtaStep::Forget => self.restore.record.end(),
+            DtaStep::CheckMachine => self.check_machine().map(|found| *log = found),
+            DtaStep::Confirm => self.review_and_confirm(log.as_deref()),
+            DtaStep::Begin => self.begin(),
+            DtaStep::PrepareMachine => self.prepare_machine(),
+            DtaStep::WriteState => self.write_state(log.as_deref()),
+            DtaStep::ApplyFlags => self.apply_flags(),
+            DtaStep::RetireOldState => self.retire_old_state(),
+            DtaStep::ActivateState => {
+                let staging = &self.staging;
+                (self.instance)
+                    .run_as_user(InstanceKind::Dta.user(), || staging.move_new_files_up())
+            }
+            DtaStep::StartServices => self.start_services(),
+            DtaStep::Unlock => self.unlock(),
+            DtaStep::Finish => {
+                let log_start = self.log_start()?;
+                self.restore.finish()?;
+                self.print_summary(log_start)
+            }
+        }
+    }
+
+    /// Returns the complete log, if it has survived.
+    fn check_machine(&self) -> Result<Option<PathBuf>> {
+        if !self.restore.is_second_attempt() {
+            self.ensure_anchor_matches()?;
+        }
+        self.ensure_replaceable()?;
+        self.ensure_own_anchor()?;
+        self.surviving_log()
+    }
+
+    fn ensure_anchor_matches(&self) -> Result {
+        let role = ServerRole::Authority;
+        let given = self.flags.anchor_dir.as_ref().map(|it| it.display());
+        let given = given.filter(|_| self.instance.has_role(role));
+        (self.instance).ensure_setting("--anchor-dir", given, role, "anchor_dir")
+    }
+
+    fn begin(&self) -> Result {
+        // Under the new intent, a state that another attempt has left would count as this backup's.
+        let mut left = entries(&self.staging.incoming)?;
+        if self.flags.new_hsm && !entries(&self.records_dir())?.is_empty() {
+            left.push(self.records_dir());
+        }
+        if let Some(aside) = steps::move_aside(self.instance, left)? {
+            let note = format!(
+                "the files from an earlier attempt are now in {}.",
+                aside.display()
+            );
+            print_wrapped("note: ", &note);
         }
 
-        let mut log = None;
-        if !is_state_restored {
-            self.ensure_replaceable()?;
-            self.ensure_own_anchor()?;
-            log = self.surviving_log()?;
-            // An old state may have served again since the last attempt.
-            if !is_under_way || !self.staging.old_files()?.is_empty() {
-                self.review_and_confirm(log.as_deref())?;
-            }
+        for directory in [&self.staging.state_dir, &self.staging.incoming] {
+            (self.instance).create_private_directory(directory, InstanceKind::Dta.user())?;
+        }
+        self.restore.begin()
+    }
 
-            for directory in [&self.staging.state_dir, &self.staging.incoming] {
-                instance.create_private_directory(directory, InstanceKind::Dta.user())?;
-            }
-            restore.begin()?;
+    fn apply_flags(&self) -> Result {
+        let flags = self.flags;
+        self.ensure_anchor_matches()?;
+        let is_too_late = match self.log_start()? {
+            RestoredLogStart::Continued => flags.new_hsm || flags.log_is_lost,
+            RestoredLogStart::Restore => flags.new_hsm || flags.audit.is_some(),
+            RestoredLogStart::Recovery => false,
+        };
+        if is_too_late {
+            let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
+            return Err(conflict(what).remedy_is(format!(
+                "omit the flag. If the authority has not started yet, you can also remove {}, and begin again with \
+                 --replace",
+                self.instance.etc(INTENT_FILE).display()
+            )));
         }
 
         print_heading(2, 5, "this machine");
-        let _lock = restore.lock()?;
-        crate::setup::create_socket_directory(instance)?;
-        if is_state_restored {
-            restore.install_certificate(ServerRole::Proxy)?;
-            self.ensure_token_matches()?;
-        } else {
-            self.prepare_machine()?;
-            print_heading(3, 5, "the state");
-            self.write_state(log.as_deref())?;
-        }
-        let log_start = self.activate_state()?;
+        crate::setup::create_socket_directory(self.instance)?;
+        self.restore.install_certificate(ServerRole::Proxy)?;
+        self.ensure_token_matches()
+    }
 
+    fn start_services(&self) -> Result {
+        let instance = self.instance;
         print_heading(4, 5, "the services");
         let hsm = self.hsm_instance()?;
         if hsm.name != instance.name && instance.has_systemd() {
             steps::systemctl(&["enable", "--now", &hsm.unit(ServerRole::Hsm)])?;
         }
-        let is_configured = |&role: &ServerRole| {
-            instance.has_role(role) || hsm.has_role(role) && role == ServerRole::Hsm
-        };
-        let roles = Vec::from_iter(InstanceKind::Dta.roles().into_iter().filter(is_configured));
-        restore.start(&roles, || self.socket.status().is_ok())?;
 
+        let mut roles = Vec::from(InstanceKind::Dta.roles());
+        roles.retain(|&role| {
+            instance.has_role(role) || hsm.has_role(role) && role == ServerRole::Hsm
+        });
+        self.restore.start(&roles, || self.socket.status().is_ok())
+    }
+
+    fn unlock(&self) -> Result {
         print_heading(5, 5, "the unlock");
-        confirm_hsm_takeover(&self.socket.status()?, flags.take_over_hsm)?;
+        confirm_hsm_takeover(&self.socket.status()?, self.flags.take_over_hsm)?;
         self.print_way_for_remote_holders();
         let unlock = GuidedUnlock {
-            instance,
-            is_remote: flags.remote_holders,
+            instance: self.instance,
+            is_remote: self.flags.remote_holders,
             socket: &self.socket,
             keys: &self.holders,
             shares: [self.shares()?, entries(&self.records_dir())?].concat(),
-            new_log: (log_start == RestoredLogStart::Restore)
+            new_log: (self.log_start()? == RestoredLogStart::Restore)
                 .then(|| self.backup.chain().authority_id()),
         };
-        unlock.run()?;
-
-        restore.finish()?;
-        self.print_summary(log_start)
+        unlock.run()
     }
 
-    /// Returns whether an earlier run has written the state. Forgets a restore that is over, so that a new one begins.
-    fn resume_earlier_run(&self) -> Result<bool> {
-        let restore = self.restore;
-        if restore.backup_in_progress().is_none() {
-            return Ok(false);
+    /// Whether the state in a directory is undamaged.
+    fn is_whole(&self, directory: &Path) -> Result<bool> {
+        match self.read_chain(directory)? {
+            Ok(_) | Err(StateError::InUse { .. }) => Ok(true),
+            Err(error) if is_corruption(&error) => Ok(false),
+            Err(error) => Err(
+                failed(format!("cannot read the state in {}", directory.display()))
+                    .with_remedy(error.remedy())
+                    .because(error),
+            ),
         }
-        let _lock = restore.lock()?;
-
-        let is_damaged = |directory: &Path| matches!(self.read_chain(directory), Ok(Err(error)) if is_corruption(&error));
-        let stage = RestoreStage::detect(&self.staging, is_damaged);
-        if stage != RestoreStage::Over {
-            return Ok(stage == RestoreStage::Written);
-        }
-
-        // A script repeats the command after the holders have run `dta unlock`.
-        let is_healthy = self.socket.status().is_ok_and(|it| it.hsm_reason.is_none());
-        let is_repeated = is_healthy && restore.is_resuming(true).unwrap_or(false);
-        if !is_repeated {
-            restore.remove_marker()?;
-        }
-        Ok(is_repeated)
     }
 
     /// Opens the state in a directory as the authority's user.
@@ -328,15 +387,15 @@ impl<'a> DtaRestore<'a> {
 
         let own_anchor = self.anchor_file();
         let is_checkpoint = |file: &PathBuf| file.extension().is_some_and(|it| it == "checkpoint");
-        if restore.was_set_up()
-            && !own_anchor.exists()
+        if restore.was_set_up()?
+            && !facts::exists(&own_anchor)?
             && entries(&self.anchor)?.iter().any(is_checkpoint)
         {
             return Err(other_dta_error());
         }
 
         let state_dir = &self.staging.state_dir;
-        let chain = if let Ok(status) = self.socket.status() {
+        let chain = if let Some(status) = facts::authority(&self.socket)? {
             if status.must_keep_running {
                 return Err(restore
                     .already_exists_error()
@@ -352,7 +411,7 @@ impl<'a> DtaRestore<'a> {
                 )));
             }
             manifest_chain(&self.socket)?
-        } else if state_dir.join(STATE_FILE).exists() {
+        } else if facts::exists(&state_dir.join(STATE_FILE))? {
             match self.read_chain(state_dir)? {
                 Ok(chain) => chain,
                 Err(error) if is_corruption(&error) => {
@@ -418,7 +477,7 @@ impl<'a> DtaRestore<'a> {
         terminal_io::mirror_until_prompt(!restore.args.yes);
         print_heading(1, 5, "the backup");
         self.print_backup();
-        if !restore.was_set_up() {
+        if !restore.was_set_up()? {
             self.ensure_valid_files()?;
         }
         self.ensure_usable_pins()?;
@@ -528,6 +587,8 @@ impl<'a> DtaRestore<'a> {
 
     fn prepare_machine(&self) -> Result {
         let instance = self.instance;
+        print_heading(2, 5, "this machine");
+        crate::setup::create_socket_directory(instance)?;
         self.restore.write_files()?;
         for name in &self.restore.configuration.hsm_instances {
             crate::setup::create_socket_directory(&Instance::at(name, &instance.root))?;
@@ -581,20 +642,7 @@ impl<'a> DtaRestore<'a> {
     }
 
     fn write_state(&self, log: Option<&Path>) -> Result {
-        let mut left = entries(&self.staging.incoming)?;
-        if self.flags.new_hsm && !entries(&self.records_dir())?.is_empty() {
-            left.push(self.records_dir());
-        }
-        if let Some(aside) = steps::move_aside(self.instance, left)? {
-            print_wrapped(
-                "note: ",
-                &format!(
-                    "the files from an earlier attempt are now in {}.",
-                    aside.display()
-                ),
-            );
-        }
-
+        print_heading(3, 5, "the state");
         let ceremony = if self.flags.new_hsm {
             self.plan_recovery(log)?
         } else {
@@ -632,46 +680,29 @@ impl<'a> DtaRestore<'a> {
             })
     }
 
-    /// Does what is left after the ceremony. Returns how the log in force begins.
-    fn activate_state(&self) -> Result<RestoredLogStart> {
-        let Self {
-            instance,
-            flags,
-            staging,
-            ..
-        } = self;
-        if staging.incoming.exists() && self.socket.status().is_ok() {
-            return Err(conflict("an authority has started with the old state")
-                .remedy_is("stop it, and run the same command again"));
-        }
-
-        let incoming = self.log_start_in(&staging.incoming);
-        if incoming == RestoredLogStart::Recovery {
+    /// Moves the old state aside, and all else that belongs to a log or a node key that has ended.
+    fn retire_old_state(&self) -> Result {
+        let log_start = self.log_start()?;
+        if log_start == RestoredLogStart::Recovery {
             self.adopt_new_node()?;
         }
-        if incoming != RestoredLogStart::Continued {
+        if log_start != RestoredLogStart::Continued {
             self.move_anchor_aside()?;
         }
 
-        if let Some(old) = instance.run_as_user(InstanceKind::Dta.user(), || staging.exchange())? {
+        let staging = &self.staging;
+        let retire = || staging.retire_old_files();
+        if let Some(old) = self
+            .instance
+            .run_as_user(InstanceKind::Dta.user(), retire)?
+        {
             let note = format!(
                 "the old state and its log are now in {}. Keep them for the auditors.",
                 old.display()
             );
             print_wrapped("note: ", &note);
         }
-
-        let log_start = self.log_start_in(&staging.state_dir);
-        let is_too_late = match log_start {
-            RestoredLogStart::Continued => flags.new_hsm || flags.log_is_lost,
-            RestoredLogStart::Restore => flags.new_hsm || flags.audit.is_some(),
-            RestoredLogStart::Recovery => false,
-        };
-        if is_too_late {
-            let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
-            return Err(conflict(what).remedy_is(format!("omit the flag. If the authority has not started yet, you can also remove {}, and begin again with --replace", instance.etc(cli_support::RESTORE_MARKER).display())));
-        }
-        Ok(log_start)
+        Ok(())
     }
 
     /// The files that a script has named with `--share`.

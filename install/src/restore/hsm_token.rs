@@ -19,7 +19,7 @@ use crate::hsm_library;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::setup::create_software_token;
 use crate::setup_args::{flag_or_prompt, parse_module, parse_token_label, read_pin};
-use crate::steps;
+use crate::{facts, steps};
 
 const NEW_HSM: RequiredInput = RequiredInput {
     what: "the new HSM",
@@ -77,8 +77,8 @@ impl DtaRestore<'_> {
     /// Gets the token's name and PIN, and tries the HSM as its service will.
     pub(super) fn connect_to_hsm(&self) -> Result {
         let instance = &self.hsm_instance()?;
-        let has_own_token = instance.etc("softhsm2.conf").exists() && instance.is_trial();
-        if has_own_token && instance.softhsm_dir().exists() {
+        let has_own_token = facts::exists(&instance.etc("softhsm2.conf"))? && instance.is_trial();
+        if has_own_token && facts::exists(&instance.softhsm_dir())? {
             instance.chown_recursive(&instance.softhsm_dir(), SERVICE_USER)?;
         }
 
@@ -93,7 +93,7 @@ impl DtaRestore<'_> {
         // The lost HSM's PIN must not cost the new one an attempt.
         let mut file = pin_file(instance)?;
         let given = self.flags.token.pin_file.as_deref();
-        let is_stale = !file.exists() || self.flags.new_hsm || self.names_a_token();
+        let is_stale = !facts::exists(&file)? || self.flags.new_hsm || self.names_a_token();
         let is_typed = given.is_none() && is_stale && !creates_token;
         if is_typed || given.is_some() {
             let pin = read_pin(given)?;
@@ -150,7 +150,7 @@ impl DtaRestore<'_> {
             .left_out
             .iter()
             .map(|it| &it.path);
-        let missing = paths.filter(|path| !path.exists());
+        let missing = paths.filter(|path| !facts::exists(path).unwrap_or(false));
         let missing = Vec::from_iter(missing.map(|path| format!("{path:?}")));
         if missing.is_empty() {
             return error;
@@ -208,7 +208,7 @@ impl DtaRestore<'_> {
     pub(super) fn save_original(&self, file: &Path) -> Result {
         let epoch = self.backup.chain().current().unlock.epoch();
         let old = file.with_added_extension(format!("{epoch}.old"));
-        if self.restore.was_set_up() && file.exists() && !old.exists() {
+        if self.restore.was_set_up()? && facts::exists(file)? && !facts::exists(&old)? {
             fs::hard_link(file, &old).map_err(create_error(&old))?;
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! The restore of a login: its machine, then its database, then its services.
 
+use std::path::Path;
+
 use base::error::{conflict, usage};
 use base::plural::pluralise;
 use base::text::MAX_FILE_LEN;
@@ -14,10 +16,11 @@ use login_server::verifier::{self, LoadedVerifierConfig, database};
 use serde_json::json;
 
 use super::args::PostgresArgs;
+use super::progress::{LoginFacts, LoginStep, next_for_login};
 use super::{InstanceRestore, config_files, print_losses};
-use crate::accept_log;
 use crate::setup::login::{DATABASE_CA, DATABASE_PASSWORD, create_directories};
 use crate::steps::{self, DtaSubprocess, print_heading};
+use crate::{accept_log, facts};
 
 const NEW_DATABASE_HINT: &str = "For a new database, pass what has changed: --database, --database-password-file or --database-ca-file";
 
@@ -30,113 +33,143 @@ struct DryRunReport {
 
 impl InstanceRestore<'_> {
     pub(super) fn restore_login(&self) -> Result {
-        let instance = &self.instance;
-        let file = instance.config_file(ServerRole::Verifier);
-        let state_dir = self.configured_path(ServerRole::Verifier, "state_dir")?;
+        let state_dir = &self.configured_path(ServerRole::Verifier, "state_dir")?;
         if self.args.check {
             let trial = self.dry_run()?;
             self.print_login_backup(&trial);
             return self.print_check_passed(json!({ "users": trial.users }));
         }
 
-        let has_state =
-            state_dir.join("login.db").exists() || LoginDatabase::is_anchored(&state_dir);
-        if has_state && self.backup_in_progress().is_none() {
-            return Err(self.already_exists_error().remedy_is(format!(
+        let act = |step| match step {
+            LoginStep::Confirm => self.confirm_login(),
+            LoginStep::Begin => self.begin(),
+            LoginStep::WriteFiles => self.write_login_files(state_dir),
+            LoginStep::ApplyFlags => self.apply_login_flags(),
+            LoginStep::RestoreDatabase => self.restore_database(state_dir),
+            LoginStep::StartServices => self.start_login(),
+            LoginStep::Finish => self.finish(),
+        };
+        let next = |done: &[_]| self.next_login_step(state_dir, done);
+        steps::run_until(LoginStep::Finish, next, act)?;
+        self.print_login_summary()
+    }
+
+    pub(super) fn next_login_step(
+        &self,
+        state_dir: &Path,
+        done: &[LoginStep],
+    ) -> Result<LoginStep> {
+        self.record.observe()?;
+        let facts = LoginFacts {
+            backup: self.observe_backup()?,
+            has_state: facts::exists(&state_dir.join("login.db"))?
+                || LoginDatabase::is_anchored(state_dir),
+        };
+
+        next_for_login(self.intent().as_ref(), &facts, done)?.ok_or_else(|| {
+            self.already_exists_error().remedy_is(format!(
                 "if the login service now runs on another machine, do not restore it here. Otherwise, to replace \
                  its database, stop the verifier, and run `dta restore {} --instance {}{}`",
                 base::paths::shell_quote(&self.source.state),
-                instance.name,
-                instance.root_flag()
-            )));
+                self.instance.name,
+                self.instance.root_flag()
+            ))
+        })
+    }
+
+    fn confirm_login(&self) -> Result {
+        // Such files are of a new set-up, whose keys the D-TAs do not know.
+        if !facts::exists(&self.instance.config_file(ServerRole::Verifier))?
+            && let Some(other) = self.differing_files().first()
+        {
+            let what = format!("{} does not belong to this login service", other.display());
+            let remedy = format!("move {} elsewhere", self.instance.config_dir().display());
+            return Err(conflict(what).remedy_is(remedy));
         }
 
-        if !self.is_resuming(has_state)? {
-            // Such files are of a new set-up, whose keys the D-TAs do not know.
-            if let Some(other) = self.differing_files().first().filter(|_| !file.exists()) {
-                let remedy = format!("move {} elsewhere", instance.config_dir().display());
-                return Err(conflict(format!(
-                    "{} does not belong to this login service",
-                    other.display()
-                ))
-                .remedy_is(remedy));
-            }
+        terminal_io::mirror_until_prompt(!self.args.yes);
+        print_heading(1, 4, "the backup");
+        self.print_login_backup(&self.dry_run()?);
+        self.ask_consent()
+    }
 
-            terminal_io::mirror_until_prompt(!self.args.yes);
-            print_heading(1, 4, "the backup");
-            self.print_login_backup(&self.dry_run()?);
-            self.ask_consent()?;
-            self.begin()?;
-        }
-
+    fn write_login_files(&self, state_dir: &Path) -> Result {
+        let instance = &self.instance;
         print_heading(2, 4, "this machine");
-        let _lock = self.lock()?;
-        let postgres = &self.args.login.postgres;
-        if has_state {
-            postgres.ensure_matches_config(instance)?;
-        } else {
-            self.write_files()?;
-            postgres.apply(instance)?;
-            instance.create_private_directory(&state_dir, VERIFIER_USER)?;
-            config_files::write(
-                instance,
-                InstanceKind::Login,
-                &self.configuration.seen,
-                &state_dir,
-                &self.rewrites,
-            )?;
-        }
+        self.write_files()?;
+        self.args.login.postgres.apply(instance)?;
+        instance.create_private_directory(state_dir, VERIFIER_USER)?;
+        config_files::write(
+            instance,
+            InstanceKind::Login,
+            &self.configuration.seen,
+            state_dir,
+            &self.rewrites,
+        )?;
 
         create_directories(instance)?;
-        self.install_certificate(ServerRole::Portal)?;
+        self.install_certificate(ServerRole::Portal)
+    }
 
+    fn apply_login_flags(&self) -> Result {
+        print_heading(2, 4, "this machine");
+        (self.args.login.postgres).ensure_matches_config(&self.instance)?;
+        create_directories(&self.instance)?;
+        self.install_certificate(ServerRole::Portal)
+    }
+
+    fn load_verifier_config(&self) -> Result<LoadedVerifierConfig> {
+        LoadedVerifierConfig::read(&self.instance.config_file(ServerRole::Verifier))
+    }
+
+    fn restore_database(&self, state_dir: &Path) -> Result {
+        let instance = &self.instance;
         print_heading(3, 4, "the database");
-        let loaded = LoadedVerifierConfig::read(&file)?;
+        let loaded = self.load_verifier_config()?;
         let is_there = match &loaded.config.database {
             Some(server) => has_login(server)?,
-            None => state_dir.join("login.db").exists(),
+            None => facts::exists(&state_dir.join("login.db"))?,
         };
         if is_there {
             terminal_io::print_line("The database already exists, and was not changed.");
-        } else {
-            steps::stop_services(
-                instance,
-                &[
-                    &InstanceKind::Login.systemd_target(&instance.name),
-                    &instance.unit(ServerRole::Verifier),
-                ],
-            )?;
-            let restored = database::restore(
-                &loaded,
-                &self.source.state,
-                BackupTrust::Macs,
-                NewerRestrictions::Keep,
-            )?;
-            terminal_io::print_line(&format!(
-                "The database is restored, with {}.",
-                pluralise(restored.users, "user")
-            ));
-            super::database::warn_of_halt(&restored);
+            return Ok(());
         }
 
+        let target = InstanceKind::Login.systemd_target(&instance.name);
+        steps::stop_services(instance, &[&target, &instance.unit(ServerRole::Verifier)])?;
+        let restored = database::restore(
+            &loaded,
+            &self.source.state,
+            BackupTrust::Macs,
+            NewerRestrictions::Keep,
+        )?;
+        terminal_io::print_line(&format!(
+            "The database is restored, with {}.",
+            pluralise(restored.users, "user")
+        ));
+        super::database::warn_of_halt(&restored);
+        Ok(())
+    }
+
+    fn start_login(&self) -> Result {
+        let instance = &self.instance;
         print_heading(4, 4, "the services");
         let mut roles = Vec::from(InstanceKind::Login.roles());
         roles.retain(|role| instance.has_role(*role));
         // A console that was off stays off.
-        if instance.has_systemd()
-            && !self
-                .configuration
-                .units
-                .contains(&instance.unit(ServerRole::Console))
-        {
+        let console = instance.unit(ServerRole::Console);
+        if instance.has_systemd() && !self.configuration.units.contains(&console) {
             roles.retain(|role| *role != ServerRole::Console);
         }
 
         self.start(&roles, || steps::login_status(instance).is_some())?;
         self.wait_for_dtas()?;
-        self.sync_group(&loaded)?;
-        self.finish()?;
+        self.sync_group(&self.load_verifier_config()?)
+    }
 
+    fn print_login_summary(&self) -> Result {
+        let instance = &self.instance;
+        let loaded = self.load_verifier_config()?;
         let issuer = loaded.config.issuer.as_str();
         let halt = steps::login_status(instance)
             .and_then(|status| status.counts.rollback)
@@ -215,7 +248,7 @@ impl InstanceRestore<'_> {
 
         let own_file = self.instance.config_file(ServerRole::Verifier);
         let is_own =
-            self.was_set_up() && !self.args.check && !self.displaced_files().contains(&own_file);
+            !self.args.check && self.was_set_up()? && !self.displaced_files().contains(&own_file);
         let configured = if is_own { &self.instance } else { &trial };
         let flags = &self.args.login.postgres;
         let has_survived = match flags.server(configured)? {

@@ -1,10 +1,10 @@
 //! `dta restore`: from any backup to a running D-TA or login.
 //!
-//! The command examines the backup before it writes anything. From the operator's consent to the end, the file
-//! `restoring` in the instance's directory has the backup's name and hash, so that the same command can resume. `progress` finds how
-//! far the restore has come.
+//! The command examines the backup before it writes anything. From the operator's consent to the end, the instance's
+//! [intent](crate::intent) has the backup's name and hash, so that the same command can resume. `progress` decides which
+//! step is next.
 //!
-//! This file has the steps that both kinds of instance share. `dta` and `login` put them in order.
+//! This file has the steps that both kinds of instance share. `dta` and `login` have the others.
 
 mod args;
 mod backup_source;
@@ -26,16 +26,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use base::error::{conflict, failed, refused, usage};
-use base::files::{self, FileVisibility, low_level};
+use base::files::low_level;
 use base::time::unix_seconds;
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{
-    Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, RESTORE_MARKER, ServerRole, settings,
-};
+use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole, settings};
 use server_support::backup_stamps::BackupStampFile;
 use tempfile::TempDir;
 use zeroize::Zeroizing;
@@ -43,23 +41,21 @@ use zeroize::Zeroizing;
 pub use self::args::RestoreArgs;
 use self::args::ensure_no_flags;
 use self::backup_source::BackupSource;
-pub(crate) use self::progress::{is_restore_using_folder, is_unfinished};
+use self::progress::ChosenBackup;
+pub(crate) use self::progress::{is_over, is_restore_using_folder};
 pub(crate) use self::state_swap::is_restore_entry;
 use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};
 use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;
 use crate::hsm_library::RecordedAccess;
-use crate::steps;
+use crate::intent::{Intent, IntentRecord, RestoreIntent};
+use crate::{facts, steps};
 
 /// This file is in the backup folder while a restore copies backups into it.
 pub(crate) const COPY_IN_PROGRESS_FILE: &str = ".arriving";
 /// The name that `copy-backup` gets below another root, so that a practice restore never writes to the real off-site
 /// backup.
 const DISABLED_COPY_PROGRAM: &str = "copy-backup.disabled";
-/// In the file `restoring`, this comes between the backup's name and the hash of what the operator has reviewed.
-const BEFORE_HASH: &str = "\nsha256 ";
-/// The file `restoring` ends with this line if the instance's configuration was there before the restore.
-const WAS_SET_UP: &str = "\nwas set up";
 
 pub fn restore(args: &RestoreArgs) -> Result {
     let source = BackupSource::locate(&args.path, args.backup.as_deref())?;
@@ -76,7 +72,7 @@ pub fn restore(args: &RestoreArgs) -> Result {
                 &args.dta,
                 "this is a login service's backup, so the flags for a D-TA do not apply",
             )?;
-            if database::is_database_only(args, &source) {
+            if database::is_database_only(args, &source)? {
                 return database::run(args, &source);
             }
 
@@ -101,6 +97,7 @@ struct InstanceRestore<'a> {
     is_below_another_root: bool,
     rewrites: PathRewrites,
     hsm_access: RecordedAccess,
+    record: IntentRecord,
 }
 
 impl<'a> InstanceRestore<'a> {
@@ -159,6 +156,7 @@ impl<'a> InstanceRestore<'a> {
 
         Ok(Self {
             hsm_access: RecordedAccess::take_from(&mut configuration),
+            record: IntentRecord::of(&instance),
             args,
             source,
             configuration,
@@ -252,56 +250,30 @@ impl<'a> InstanceRestore<'a> {
         print_json(&facts)
     }
 
-    /// The name of the backup with which an earlier run has begun.
-    fn backup_in_progress(&self) -> Option<String> {
-        self.read_marker().map(|(name, _)| name)
+    /// The restore that this run or an earlier one has begun.
+    fn intent(&self) -> Option<RestoreIntent> {
+        match self.record.intent()? {
+            Intent::Restore(intent) => Some(intent),
+            Intent::Initialise => None,
+        }
     }
 
-    /// The name and the hash of the backup that the operator has agreed to. Release 0.10.0 recorded no hash.
-    fn read_marker(&self) -> Option<(String, Option<String>)> {
-        let marker = fs::read_to_string(self.instance.etc(RESTORE_MARKER)).ok()?;
-        let marker = marker.trim_end_matches(WAS_SET_UP);
-        Some(match marker.rsplit_once(BEFORE_HASH) {
-            Some((name, hash)) => (name.to_owned(), Some(hash.to_owned())),
-            None => (marker.to_owned(), None),
+    fn observe_backup(&self) -> Result<ChosenBackup> {
+        Ok(ChosenBackup {
+            name: self.source.name(),
+            hash: self.hash.to_string(),
+            is_newest_local: self.args.backup.is_none()
+                && facts::is_dir(&self.args.path)?
+                && self.is_in_local_folder()?,
         })
     }
 
     /// Whether the instance's configuration is the machine's own, and does not come from a restore.
-    fn was_set_up(&self) -> bool {
-        match fs::read_to_string(self.instance.etc(RESTORE_MARKER)) {
-            Ok(marker) => marker.ends_with(WAS_SET_UP),
-            Err(_) => self.instance.has_role(self.source.kind.role()),
+    fn was_set_up(&self) -> Result<bool> {
+        match self.intent() {
+            Some(intent) => Ok(intent.was_set_up),
+            None => facts::exists(&self.instance.config_file(self.source.kind.role())),
         }
-    }
-
-    /// Whether an earlier run has begun this restore. Until the state is restored, the operator may choose another
-    /// backup.
-    fn is_resuming(&self, is_state_restored: bool) -> Result<bool> {
-        let Some((begun, hash)) = self.read_marker() else {
-            return Ok(false);
-        };
-
-        let is_same_name = begun == self.source.name();
-        if !is_state_restored {
-            // Whoever can write to the folder could have put other settings, or another state, under that name.
-            return Ok(is_same_name && hash == Some(self.hash.to_string()));
-        }
-        if is_same_name {
-            return Ok(true);
-        }
-
-        // The timer may have added a newer backup to the folder.
-        if self.args.path.is_dir() && self.args.backup.is_none() && self.is_in_local_folder() {
-            return Ok(true);
-        }
-
-        Err(
-            conflict(format!("a restore from {begun} is under way")).remedy_is(format!(
-                "pass that file to resume. To start over, stop the instance's services, and remove {}",
-                self.instance.etc(RESTORE_MARKER).display()
-            )),
-        )
     }
 
     fn already_exists_error(&self) -> base::Error {
@@ -312,11 +284,9 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// Whether this machine's own folder has the backup.
-    fn is_in_local_folder(&self) -> bool {
-        self.instance
-            .backup_folder(self.source.kind)
-            .join(self.source.name())
-            .exists()
+    fn is_in_local_folder(&self) -> Result<bool> {
+        let own = self.instance.backup_folder(self.source.kind);
+        facts::exists(&own.join(self.source.name()))
     }
 
     /// The instance's files that are on this machine already, with other content than the backup's.
@@ -346,10 +316,10 @@ impl<'a> InstanceRestore<'a> {
 
     /// Whether an earlier attempt has laid out the files of another backup.
     fn is_second_attempt(&self) -> bool {
-        let is_other = self.read_marker().is_some_and(|(name, hash)| {
-            name != self.source.name() || hash.is_some_and(|hash| hash != self.hash.to_string())
-        });
-        is_other && !self.was_set_up()
+        self.intent().is_some_and(|begun| {
+            let is_changed = begun.hash.is_some_and(|hash| hash != self.hash.to_string());
+            !begun.was_set_up && (begun.backup != self.source.name() || is_changed)
+        })
     }
 
     /// An off-site backup may lack keys that this machine's own folder has. Refuses one whose stamp shows that, and
@@ -359,11 +329,10 @@ impl<'a> InstanceRestore<'a> {
         let copy_digest = BackupStampFile::LastBackup
             .read(&self.args.path)
             .map(|it| it.fingerprint);
-        let is_better = BackupStampFile::LastBackup.read(&own).is_some_and(|last| {
-            last.backup > self.source.name()
-                && Some(last.fingerprint) != copy_digest
-                && own.join(&last.backup).exists()
+        let later = BackupStampFile::LastBackup.read(&own).filter(|last| {
+            last.backup > self.source.name() && Some(last.fingerprint) != copy_digest
         });
+        let is_better = later.map_or(Ok(false), |last| facts::exists(&own.join(last.backup)))?;
         if !is_better || backup::BackupSet::from_file(&self.source.state).is_none() {
             return Ok(());
         }
@@ -424,7 +393,7 @@ impl<'a> InstanceRestore<'a> {
             }
         }
 
-        let warning = if self.was_set_up() {
+        let warning = if self.was_set_up()? {
             "If another machine has replaced this one, do not restore here, and keep this one off."
         } else if self.source.kind == InstanceKind::Dta {
             "Unless this is a practice restore, the old machine must be off, and must never start again."
@@ -435,37 +404,17 @@ impl<'a> InstanceRestore<'a> {
         confirm(self.args.yes, Question::Restore, "nothing was changed")
     }
 
-    /// Marks the restore as under way.
+    /// Makes room for the backup's files, and records the intent.
     fn begin(&self) -> Result {
-        let _lock = self.backup_in_progress().map(|_| self.lock()).transpose()?;
-        let was_set_up = if self.was_set_up() { WAS_SET_UP } else { "" };
-        let marker = format!(
-            "{}{BEFORE_HASH}{}{was_set_up}",
-            self.source.name(),
-            self.hash
-        );
+        let intent = RestoreIntent {
+            backup: self.source.name(),
+            hash: Some(self.hash.to_string()),
+            was_set_up: self.was_set_up()?,
+        };
         if let Some(aside) = steps::move_aside(&self.instance, self.displaced_files())? {
             print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
         }
-
-        let directory = self.instance.config_dir();
-        fs::create_dir_all(&directory).map_err(create_error(&directory))?;
-        Ok(files::replace(
-            &self.instance.etc(RESTORE_MARKER),
-            marker.as_bytes(),
-            FileVisibility::Public,
-        )?)
-    }
-
-    /// Keeps a second restore out.
-    fn lock(&self) -> Result<File> {
-        let marker = self.instance.etc(RESTORE_MARKER);
-        let lock = File::open(&marker).map_err(create_error(&marker))?;
-        lock.try_lock().map_err(|_| {
-            conflict("another restore of this instance is running")
-                .remedy_is("wait for it to finish")
-        })?;
-        Ok(lock)
+        self.record.begin(Intent::Restore(intent))
     }
 
     /// Writes the configuration, and imports the backup folder.
@@ -501,12 +450,12 @@ impl<'a> InstanceRestore<'a> {
         self.instance.claim_directory(&own, user)?;
 
         let arriving = own.join(COPY_IN_PROGRESS_FILE);
-        if !copy.starts_with(&own) && (!self.is_in_local_folder() || arriving.exists()) {
+        if !copy.starts_with(&own) && (!self.is_in_local_folder()? || facts::exists(&arriving)?) {
             // What another copy has left stays in the folder, and so in the next copy.
             let aside = own.join(format!("{}{}", backup::EARLIER_PREFIX, unix_seconds()));
             let mut left = entries(&own)?;
             left.retain(|path| *path != aside);
-            if !self.is_in_local_folder() && !left.is_empty() {
+            if !self.is_in_local_folder()? && !left.is_empty() {
                 state_swap::move_into(&aside, &left)?;
             }
 
@@ -537,11 +486,10 @@ impl<'a> InstanceRestore<'a> {
 
         let flags = &self.args.certificate;
         let [chain, key] = &listener.files;
-        let is_whole = chain.exists() && (key.exists() || flags.tls_key.is_some());
+        let has_chain = facts::exists(chain)?;
+        let is_whole = has_chain && (facts::exists(key)? || flags.tls_key.is_some());
         if !is_whole && !flags.has_any() {
-            let held = chain
-                .exists()
-                .then(|| format!(", which is {}", chain.display()));
+            let held = has_chain.then(|| format!(", which is {}", chain.display()));
             let what = format!(
                 "The TLS key is not in the backup. Specify a new certificate, or the old one{}.",
                 held.unwrap_or_default()
@@ -554,7 +502,7 @@ impl<'a> InstanceRestore<'a> {
         } else {
             flags.prompt_for_missing()?
         };
-        answers.renew(&self.instance, &listener, true)
+        answers.renew(&self.instance, &listener, true).map(drop)
     }
 
     /// Starts the target, and all else that was enabled.
@@ -570,12 +518,7 @@ impl<'a> InstanceRestore<'a> {
     fn finish(&self) -> Result {
         backup::create_and_try_copy(&self.instance, self.source.kind)?;
         steps::run_doctor(&self.instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
-        self.remove_marker()
-    }
-
-    fn remove_marker(&self) -> Result {
-        let marker = self.instance.etc(RESTORE_MARKER);
-        fs::remove_file(&marker).map_err(create_error(&marker))
+        self.record.end()
     }
 }
 
@@ -597,5 +540,7 @@ fn private_temp_dir(parent: &Path) -> Result<TempDir> {
         .map_err(failed)
 }
 
+#[cfg(test)]
+mod resume_tests;
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use audit::files::anchor_path;
-use audit::{AuditEvent, Checkpoint};
-use auditor::{EntryFilter, LogVerifyOptions, anchored_checkpoint};
+use audit::{AuditEvent, Checkpoint, LogEntry};
+use auditor::{EntryFilter, LogVerifyError, LogVerifyOptions, anchored_checkpoint};
 use base::Result;
 use base::error::{ErrorContext, conflict, refused};
 use base::time::unix_seconds;
@@ -19,7 +19,8 @@ use server_support::backup_stamps::BackupStampFile;
 use super::dta::DtaRestore;
 use super::is_same_path;
 use super::state_swap::{STATE_FILE, rename};
-use crate::backup::{OLD_LOGS_DIR, log_copy_path};
+use crate::backup::{OLD_LOGS_DIR, log_copy_path, real_path};
+use crate::facts;
 
 /// What a log begins with.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,11 +58,10 @@ impl DtaRestore<'_> {
         };
 
         // A recovery begins a new log, and takes the old one only as evidence.
-        let is_in_a_folder = log.canonicalize().is_ok_and(|real| {
-            real.parent().is_some_and(|folder| {
-                BackupStampFile::LastBackup.path(folder).exists() && real == log_copy_path(folder)
-            })
-        });
+        let real = real_path(&log);
+        let folder = real.with_file_name("");
+        let is_in_a_folder = real == log_copy_path(&folder)
+            && facts::exists(&BackupStampFile::LastBackup.path(&folder))?;
 
         // Without an anchor, nothing shows that the folder's copy is complete. Continuing it could sign other entries
         // in the place of lost ones, which customers would see as a fork.
@@ -183,7 +183,7 @@ impl DtaRestore<'_> {
     /// it.
     pub(super) fn move_anchor_aside(&self) -> Result {
         let anchor = self.anchor_file();
-        if !anchor.exists() {
+        if !facts::exists(&anchor)? {
             return Ok(());
         }
         let kept = anchor.with_added_extension(format!("until-{}", unix_seconds()));
@@ -208,7 +208,7 @@ impl DtaRestore<'_> {
         });
         // A directory that this user cannot read may well hold a state.
         let has_state = original("state_dir")
-            .is_some_and(|directory| directory.join(STATE_FILE).try_exists().unwrap_or(true));
+            .is_some_and(|directory| facts::exists(&directory.join(STATE_FILE)).unwrap_or(true));
         let verb = if runs {
             "runs"
         } else if has_state && self.restore.is_below_another_root {
@@ -230,33 +230,37 @@ impl DtaRestore<'_> {
         anchored_checkpoint(&self.anchor, &self.key).ok()?
     }
 
-    pub(super) fn log_start_in(&self, state_dir: &Path) -> RestoredLogStart {
+    /// How the log of the new state begins.
+    pub(super) fn log_start(&self) -> Result<RestoredLogStart> {
         // If the timer has added a backup since the restore began, the first entry names the earlier one.
-        let source = &self.restore.source;
-        let begun = source
-            .state
-            .with_file_name(self.restore.backup_in_progress().unwrap_or_default());
+        let begun = self.restore.intent().map(|it| it.backup);
+        let begun = (self.restore.source.state).with_file_name(begun.unwrap_or_default());
         let own = ceremony::cli::backup::read_backup(&begun)
             .map_or(self.backup.sha256(), |it| it.sha256());
 
         let mut log_start = RestoredLogStart::Continued;
-        // The authority's start says what is wrong with a log that cannot be read.
-        let _ = auditor::show(
-            &state_dir.join(AUDIT_DIR),
-            &EntryFilter::default(),
-            |entry| {
-                log_start = match entry.event() {
-                    Ok(AuditEvent::Restored { backup, .. }) if backup.0 == own => {
-                        RestoredLogStart::Restore
-                    }
-                    Ok(AuditEvent::CeremonyRecover { backup, .. }) if backup.0 == own => {
-                        RestoredLogStart::Recovery
-                    }
-                    _ => RestoredLogStart::Continued,
-                };
-                ControlFlow::Break(())
-            },
-        );
-        log_start
+        read_log(&self.staging.new_log()?, |entry| {
+            match entry.event() {
+                Ok(AuditEvent::Restored { backup, .. }) if backup.0 == own => {
+                    log_start = RestoredLogStart::Restore;
+                }
+                Ok(AuditEvent::CeremonyRecover { backup, .. }) if backup.0 == own => {
+                    log_start = RestoredLogStart::Recovery;
+                }
+                _ => {}
+            }
+            ControlFlow::Break(())
+        })?;
+        Ok(log_start)
+    }
+}
+
+/// Visits a log's entries as far as they exist and are intact. The authority's start says what is wrong with the rest.
+pub(super) fn read_log(log: &Path, visit: impl FnMut(&LogEntry<'_>) -> ControlFlow<()>) -> Result {
+    match auditor::show(log, &EntryFilter::default(), visit) {
+        Err(LogVerifyError::Io { path, source }) => {
+            facts::if_present::<()>(&path, Err(source)).map(drop)
+        }
+        _ => Ok(()),
     }
 }

@@ -1,156 +1,244 @@
-//! How far a restore has come.
-//!
-//! The marker `restoring` says only that a restore has begun. Holders can end one with `dta unlock`, which leaves the
-//! marker behind. So the stage follows from what the state directory holds.
+//! How far a restore has come, and what it does next. The functions that decide read nothing and change nothing.
 
-use std::fs::{File, TryLockError};
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use audit::EventName;
-use auditor::EntryFilter;
+use base::Result;
+use base::error::conflict;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::{Instance, InstanceKind, RESTORE_MARKER, ServerRole};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
-use operator_protocol::operator::AuthorityState;
+use operator_protocol::operator::{AuthorityState, StatusReport};
 
 use super::COPY_IN_PROGRESS_FILE;
+use super::old_log::read_log;
 use super::state_swap::{STATE_FILE, StagingDirs};
+use crate::facts;
+use crate::intent::{self, INTENT_FILE, RestoreIntent};
+use crate::steps::first_open;
 
-/// The stage of a D-TA's restore whose marker exists.
+/// The steps of a D-TA's restore, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RestoreStage {
-    /// The ceremony has yet to write the state.
-    Begun,
-    /// The new state awaits its first unlock.
-    Written,
-    /// The new state has been unlocked, or is lost again. Nothing is left to resume.
-    Over,
+pub(super) enum DtaStep {
+    /// Removes the record of an earlier restore that is over.
+    Forget,
+    /// Refuses to replace what must stay, and finds what is left of the log.
+    CheckMachine,
+    Confirm,
+    /// Records the intent. No earlier step changes the instance.
+    Begin,
+    PrepareMachine,
+    /// Holds the ceremony that writes the new state beside the old one.
+    WriteState,
+    /// In a later run: applies the flags that can still take effect, and refuses the others.
+    ApplyFlags,
+    RetireOldState,
+    ActivateState,
+    StartServices,
+    Unlock,
+    Finish,
 }
 
-impl RestoreStage {
-    /// Finds the stage. `is_damaged` checks the state in a directory.
-    pub(super) fn detect(staging: &StagingDirs, is_damaged: impl Fn(&Path) -> bool) -> Self {
-        let has_state =
-            |directory: &Path| directory.join(STATE_FILE).exists() && !is_damaged(directory);
-        let state_dir = &staging.state_dir;
+pub(super) struct DtaFacts {
+    pub(super) backup: ChosenBackup,
+    pub(super) stage: RestoreStage,
+    /// Whether the state directory has files that the restore would replace.
+    pub(super) has_old_files: bool,
+    /// `None` if no authority runs.
+    pub(super) authority: Option<StatusReport>,
+}
 
-        if has_state(&staging.incoming) {
-            Self::Written
-        } else if staging.incoming.exists() {
-            Self::Begun
-        } else if staging.arrived.exists() || awaits_unlock(state_dir) && has_state(state_dir) {
-            Self::Written
-        } else {
-            Self::Over
+/// The next step of a D-TA's restore, in a run that has taken the steps `done`.
+pub(super) fn next_for_dta(
+    intent: Option<&RestoreIntent>,
+    facts: &DtaFacts,
+    done: &[DtaStep],
+) -> Result<DtaStep> {
+    use DtaStep::*;
+
+    let Some(intent) = intent else {
+        return first_open(&[CheckMachine, Confirm, Begin], done);
+    };
+    let is_following = done.contains(&WriteState) || done.contains(&ApplyFlags);
+
+    match facts.stage {
+        // Until the state is written, the operator may choose another backup. An old state may have served again since
+        // the last attempt.
+        RestoreStage::Begun if !facts.backup.is_agreed(intent) || facts.has_old_files => {
+            let steps = [CheckMachine, Confirm, Begin, PrepareMachine, WriteState];
+            first_open(&steps, done)
+        }
+        RestoreStage::Begun => first_open(&[CheckMachine, Begin, PrepareMachine, WriteState], done),
+
+        // A script repeats the command after the holders have run `dta unlock`. Any other run is a new restore.
+        RestoreStage::Over if !is_following && !facts.is_repeated(intent) => {
+            first_open(&[Forget], done)
+        }
+        RestoreStage::Written if facts.authority.is_some() => {
+            Err(conflict("an authority has started with the old state")
+                .remedy_is("stop it, and run the same command again"))
+        }
+        _ if !is_following => facts.backup.ensure_resumes(intent).map(|()| ApplyFlags),
+
+        RestoreStage::Written => first_open(&[RetireOldState], done),
+        RestoreStage::Arrived => first_open(&[ActivateState], done),
+        RestoreStage::Active | RestoreStage::Over => {
+            first_open(&[StartServices, Unlock, Finish], done)
         }
     }
 }
 
-/// Whether the log has a restore or a recovery that no unlock has followed.
-fn awaits_unlock(state_dir: &Path) -> bool {
-    let mut awaits = false;
-    // The authority's start says what is wrong with a log that cannot be read.
-    let _ = auditor::show(
-        &state_dir.join(AUDIT_DIR),
-        &EntryFilter::default(),
-        |entry| {
-            match entry.event {
-                Some(EventName::Restored | EventName::CeremonyRecover) => awaits = true,
-                Some(EventName::Unlocked) => awaits = false,
-                _ => {}
-            }
-            ControlFlow::Continue(())
-        },
-    );
-    awaits
+impl DtaFacts {
+    fn is_repeated(&self, intent: &RestoreIntent) -> bool {
+        let is_healthy = (self.authority.as_ref()).is_some_and(|it| it.hsm_reason.is_none());
+        is_healthy && self.backup.ensure_resumes(intent).is_ok()
+    }
 }
 
-/// Whether the operator has yet to finish a restore of this instance.
-pub(crate) fn is_unfinished(instance: &Instance) -> bool {
-    if !instance.etc(RESTORE_MARKER).exists() {
-        return false;
+/// The steps of a login service's restore, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LoginStep {
+    Confirm,
+    Begin,
+    WriteFiles,
+    /// In a later run: installs a certificate, and refuses the flags that contradict the files.
+    ApplyFlags,
+    RestoreDatabase,
+    StartServices,
+    Finish,
+}
+
+pub(super) struct LoginFacts {
+    pub(super) backup: ChosenBackup,
+    /// Whether the machine has a database, or the anchor of one.
+    pub(super) has_state: bool,
+}
+
+/// The next step of a login service's restore. `None` if the machine has a state that no restore has put there.
+pub(super) fn next_for_login(
+    intent: Option<&RestoreIntent>,
+    facts: &LoginFacts,
+    done: &[LoginStep],
+) -> Result<Option<LoginStep>> {
+    use LoginStep::*;
+
+    let files = match intent {
+        None if facts.has_state => return Ok(None),
+        Some(intent) if facts.has_state && !done.contains(&WriteFiles) => {
+            facts.backup.ensure_resumes(intent)?;
+            ApplyFlags
+        }
+        Some(intent) if facts.backup.is_agreed(intent) => WriteFiles,
+        _ => return first_open(&[Confirm, Begin], done).map(Some),
+    };
+    first_open(&[files, RestoreDatabase, StartServices, Finish], done).map(Some)
+}
+
+/// The backup that this run was given.
+pub(super) struct ChosenBackup {
+    pub(super) name: String,
+    /// The hash of its configuration, which has the hash of the state.
+    pub(super) hash: String,
+    /// Whether the operator has named only a folder, and this machine's own folder has that folder's newest backup.
+    pub(super) is_newest_local: bool,
+}
+
+impl ChosenBackup {
+    /// Whoever can write to the folder could have put other settings, or another state, under the agreed name.
+    fn is_agreed(&self, intent: &RestoreIntent) -> bool {
+        self.name == intent.backup && intent.hash.as_ref() == Some(&self.hash)
     }
 
-    // A login has only the marker, and so has a D-TA whose configuration is not back yet.
-    let Ok(state_dir) = instance.path_setting(ServerRole::Authority, "state_dir") else {
-        return true;
-    };
+    /// Once the state is restored: refuses another backup, unless the timer has added it to the folder since.
+    fn ensure_resumes(&self, intent: &RestoreIntent) -> Result {
+        if self.name == intent.backup || self.is_newest_local {
+            return Ok(());
+        }
+        Err(
+            conflict(format!("a restore from {} is under way", intent.backup)).remedy_is(format!(
+                "pass that file to resume. To start over, stop the instance's services, and remove {INTENT_FILE} \
+                 from its configuration directory"
+            )),
+        )
+    }
+}
 
-    // Asking the authority saves reading a long log.
-    let status = OperatorSocketArgs::from_path(instance.operator_socket()).status();
-    if status.is_ok_and(|status| status.state == AuthorityState::Unlocked) {
-        return false;
+/// Where the new state of a D-TA's restore is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RestoreStage {
+    /// The ceremony has yet to write it.
+    Begun,
+    /// It lies beside the old state.
+    Written,
+    /// The old state is out of the way.
+    Arrived,
+    /// It is in place, and awaits its first unlock.
+    Active,
+    /// It has been unlocked, or is lost again. Nothing is left to resume.
+    Over,
+}
+
+impl RestoreStage {
+    /// `is_whole` checks the state in a directory.
+    pub(super) fn observe(
+        staging: &StagingDirs,
+        authority: Option<&StatusReport>,
+        is_whole: impl Fn(&Path) -> Result<bool>,
+    ) -> Result<Self> {
+        let has_state = |directory: &Path| -> Result<bool> {
+            Ok(facts::exists(&directory.join(STATE_FILE))? && is_whole(directory)?)
+        };
+        // Asking the authority saves reading a long log.
+        let is_unlocked = authority.is_some_and(|it| it.state == AuthorityState::Unlocked);
+        let state_dir = &staging.state_dir;
+
+        Ok(if has_state(&staging.incoming)? {
+            Self::Written
+        } else if facts::exists(&staging.incoming)? {
+            Self::Begun
+        } else if facts::exists(&staging.arrived)? {
+            Self::Arrived
+        } else if !is_unlocked && awaits_unlock(state_dir)? && has_state(state_dir)? {
+            Self::Active
+        } else {
+            Self::Over
+        })
+    }
+}
+
+/// Whether the log has a restore or a recovery that no unlock has followed.
+fn awaits_unlock(state_dir: &Path) -> Result<bool> {
+    let mut awaits = false;
+    read_log(&state_dir.join(AUDIT_DIR), |entry| {
+        match entry.event {
+            Some(EventName::Restored | EventName::CeremonyRecover) => awaits = true,
+            Some(EventName::Unlocked) => awaits = false,
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(awaits)
+}
+
+/// Whether the restore in an instance's record has ended without its command.
+pub(crate) fn is_over(instance: &Instance) -> Result<bool> {
+    // A login service has only the record, and so has a D-TA whose configuration is not back yet.
+    let Ok(state_dir) = instance.path_setting(ServerRole::Authority, "state_dir") else {
+        return Ok(false);
+    };
+    let staging = StagingDirs::new(instance.config_dir().join(state_dir));
+    let authority = facts::authority(&OperatorSocketArgs::from_path(instance.operator_socket()))?;
+    if (authority.as_ref()).is_some_and(|it| it.state == AuthorityState::Unlocked) {
+        return Ok(true);
     }
 
     // Opening the state would lock out an authority that is starting.
-    RestoreStage::detect(
-        &StagingDirs::new(instance.config_dir().join(state_dir)),
-        |_| false,
-    ) != RestoreStage::Over
+    Ok(RestoreStage::observe(&staging, None, |_| Ok(true))? == RestoreStage::Over)
 }
 
-/// Whether a restore is running, which makes its own backup, or has filled only a part of the backup folder.
+/// Whether a restore is running, which makes its own backup, or may have filled only a part of the backup folder.
 pub(crate) fn is_restore_using_folder(instance: &Instance, kind: InstanceKind) -> bool {
-    let is_running = File::open(instance.etc(RESTORE_MARKER))
-        .is_ok_and(|marker| matches!(marker.try_lock_shared(), Err(TryLockError::WouldBlock)));
-    is_running
-        || instance
-            .backup_folder(kind)
-            .join(COPY_IN_PROGRESS_FILE)
-            .exists()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn an_incoming_state_counts_as_written_only_if_it_is_whole() {
-        let directory = tempfile::tempdir().unwrap();
-        let staging = StagingDirs::new(directory.path().to_owned());
-        assert_eq!(
-            RestoreStage::detect(&staging, |_| false),
-            RestoreStage::Over
-        );
-
-        fs::create_dir(&staging.incoming).unwrap();
-        assert_eq!(
-            RestoreStage::detect(&staging, |_| false),
-            RestoreStage::Begun
-        );
-
-        fs::write(staging.incoming.join(STATE_FILE), "").unwrap();
-        assert_eq!(
-            RestoreStage::detect(&staging, |_| false),
-            RestoreStage::Written
-        );
-        assert_eq!(
-            RestoreStage::detect(&staging, |_| true),
-            RestoreStage::Begun
-        );
-    }
-
-    #[test]
-    fn backups_wait_for_a_running_restore_and_a_partial_folder_but_not_for_the_marker() {
-        let root = tempfile::tempdir().unwrap();
-        let instance = Instance::at("east", root.path());
-        fs::create_dir_all(instance.config_dir()).unwrap();
-        let marker = File::create(instance.etc(RESTORE_MARKER)).unwrap();
-        assert!(!is_restore_using_folder(&instance, InstanceKind::Dta));
-
-        marker.lock().unwrap();
-        assert!(is_restore_using_folder(&instance, InstanceKind::Dta));
-
-        marker.unlock().unwrap();
-        fs::create_dir_all(
-            instance
-                .backup_folder(InstanceKind::Dta)
-                .join(COPY_IN_PROGRESS_FILE),
-        )
-        .unwrap();
-        assert!(is_restore_using_folder(&instance, InstanceKind::Dta));
-    }
+    let marker = instance.backup_folder(kind).join(COPY_IN_PROGRESS_FILE);
+    intent::is_running(instance) || facts::exists(&marker).unwrap_or(true)
 }

@@ -13,6 +13,7 @@ use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 
 use super::dta::DtaRestore;
 use crate::backup::VKEY_FILE;
+use crate::facts;
 use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
 use crate::setup_args::{existing_file, flag_or_prompt};
 use crate::steps::{self, DtaSubprocess};
@@ -168,7 +169,7 @@ impl DtaRestore<'_> {
     /// Verifies the ceremony's records, and installs the new node key on this machine.
     pub(super) fn adopt_new_node(&self) -> Result {
         let records = self.records_dir();
-        if !records.exists() {
+        if !facts::exists(&records)? {
             let what = format!(
                 "the recovery's records are not verified yet, and {} is not here",
                 records.display()

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::files::{self, low_level};
-use base::time::unix_seconds;
 use cli_support::instance_files::{create_error, entries};
+use operator_protocol::log_names::AUDIT_DIR;
+
+use crate::{facts, steps};
 
 pub(super) const STATE_FILE: &str = "state.db";
 const REPLACED_PREFIX: &str = "replaced-";
@@ -26,7 +28,7 @@ pub(crate) fn is_restore_entry(name: &str) -> bool {
 
 pub(super) struct StagingDirs {
     pub(super) state_dir: PathBuf,
-    /// This directory exists before the restore is marked as under way. So without it, `state.db` is the new one.
+    /// This directory exists before the intent is recorded. So without it, `state.db` is the new one.
     pub(super) incoming: PathBuf,
     pub(super) arrived: PathBuf,
 }
@@ -50,33 +52,35 @@ impl StagingDirs {
         Ok(old)
     }
 
-    /// Does what is left of the exchange. Returns where it has put old files.
-    pub(super) fn exchange(&self) -> Result<Option<PathBuf>> {
-        let mut replaced = None;
-        if self.incoming.exists() {
-            let old = self.old_files()?;
-            if !old.is_empty() {
-                let mut names = (unix_seconds()..)
-                    .map(|time| self.state_dir.join(format!("{REPLACED_PREFIX}{time}")));
-                let aside = names.find(|it| !it.exists()).expect("some second is free");
-                move_into(&aside, &old)?;
-                replaced = Some(aside);
+    /// The log of the new state, wherever that is by now.
+    pub(super) fn new_log(&self) -> Result<PathBuf> {
+        for log in [&self.incoming, &self.arrived].map(|it| it.join(AUDIT_DIR)) {
+            if facts::exists(&log)? {
+                return Ok(log);
             }
+        }
+        Ok(self.state_dir.join(AUDIT_DIR))
+    }
 
-            // This rename records that the old files are gone. Otherwise a run after a kill would
-            // take new files for old ones.
-            rename(&self.incoming, &self.arrived)?;
+    /// Moves the old files out of the way. Returns where they are now, if there were any.
+    pub(super) fn retire_old_files(&self) -> Result<Option<PathBuf>> {
+        let old = self.old_files()?;
+        let aside = steps::unused_path(&self.state_dir, REPLACED_PREFIX)?;
+        if !old.is_empty() {
+            move_into(&aside, &old)?;
         }
 
-        if self.arrived.exists() {
-            // No authority starts without `state.db`, so that comes last.
-            let mut new = entries(&self.arrived)?;
-            new.sort_by_key(|path| path.ends_with(STATE_FILE));
-            move_into(&self.state_dir, &new)?;
-            fs::remove_dir(&self.arrived).map_err(create_error(&self.arrived))?;
-        }
+        // This rename records that the old files are gone. Otherwise a run after a kill would take new files for old ones.
+        rename(&self.incoming, &self.arrived)?;
+        Ok((!old.is_empty()).then_some(aside))
+    }
 
-        Ok(replaced)
+    pub(super) fn move_new_files_up(&self) -> Result {
+        // No authority starts without `state.db`, so that comes last.
+        let mut new = entries(&self.arrived)?;
+        new.sort_by_key(|path| path.ends_with(STATE_FILE));
+        move_into(&self.state_dir, &new)?;
+        fs::remove_dir(&self.arrived).map_err(create_error(&self.arrived))
     }
 }
 
@@ -112,9 +116,9 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let root = directory.path();
             let files = [
-                ("audit", "old"),
+                ("log", "old"),
                 (STATE_FILE, "old"),
-                ("audit", "new"),
+                ("log", "new"),
                 (STATE_FILE, "new"),
             ];
             for (place, (name, text)) in places.into_iter().zip(files) {
@@ -123,14 +127,13 @@ mod tests {
             }
 
             let staging = StagingDirs::new(root.to_owned());
-            if !places[3].is_empty() {
-                assert_eq!(
-                    RestoreStage::detect(&staging, |_| false),
-                    RestoreStage::Written,
-                    "{places:?}"
-                );
+            let stage = || RestoreStage::observe(&staging, None, |_| Ok(true)).unwrap();
+            if stage() == RestoreStage::Written {
+                staging.retire_old_files().unwrap();
             }
-            staging.exchange().unwrap();
+            if stage() == RestoreStage::Arrived {
+                staging.move_new_files_up().unwrap();
+            }
 
             let read = |path: PathBuf| fs::read_to_string(path).unwrap();
             let kept = entries(root)
@@ -139,7 +142,7 @@ mod tests {
                 .flat_map(|it| entries(&it).unwrap());
             assert_eq!(Vec::from_iter(kept.map(read)), ["old"; 2], "{places:?}");
             assert_eq!(
-                ["audit", STATE_FILE].map(|name| read(root.join(name))),
+                ["log", STATE_FILE].map(|name| read(root.join(name))),
                 ["new"; 2]
             );
         }

@@ -1,5 +1,6 @@
 //! Most of these tests run the whole command without `--yes`, so a restore that no check refuses ends at its question.
 
+use base::files::{self, FileVisibility};
 use ceremony::cli::backup::read_backup;
 use operator_protocol::log_names::verifier_for_all_nodes;
 use state::testing::TestKeyMaterial;
@@ -30,7 +31,7 @@ fn backed_up_dta() -> TestDta {
 }
 
 /// Copies a directory with all that it holds.
-fn copy_tree(from: &Path, to: &Path) {
+pub(super) fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for source in entries(from).unwrap() {
         let copy = to.join(source.file_name().unwrap());
@@ -319,20 +320,24 @@ fn neither_an_authoritys_database_nor_a_recovery_key_is_taken_for_a_backup() {
 #[test]
 fn a_restore_waits_for_an_unfinished_removal_and_for_another_restore() {
     let dta = backed_up_dta();
-    let marker = dta
-        .machine
-        .write(dta.instance.etc(RESTORE_MARKER), "earlier");
-    let lock = File::open(marker).unwrap();
-    lock.lock().unwrap();
-    assert_ends_in_place(
-        &dta,
-        "--replace",
-        "another restore of this instance is running",
-    );
+    let _other = record_restore(&dta.instance, "earlier");
+    assert_ends_in_place(&dta, "--replace", "is under way in another process");
 
     dta.machine
         .write("var/lib/dta-removed/east.unfinished/removal.json", "");
     assert_ends_in_place(&dta, "--replace", "the removal of east is not finished");
+}
+
+/// Records a restore of this backup. The result holds the lock.
+fn record_restore(instance: &Instance, backup: &str) -> IntentRecord {
+    let record = IntentRecord::of(instance);
+    let intent = RestoreIntent {
+        backup: backup.to_owned(),
+        hash: None,
+        was_set_up: false,
+    };
+    record.begin(Intent::Restore(intent)).unwrap();
+    record
 }
 
 /// A D-TA whose restore was interrupted after the ceremony had written the new state beside the old one.
@@ -344,8 +349,7 @@ fn interrupted_restore() -> TestDta {
         &read_backup(&file).unwrap(),
     )
     .unwrap();
-    dta.machine
-        .write(dta.instance.etc(RESTORE_MARKER), backup::file_name(&file));
+    record_restore(&dta.instance, &backup::file_name(&file));
     dta
 }
 
@@ -370,22 +374,28 @@ fn a_resumed_restore_takes_no_other_token_pin_or_log() {
         "--pin-file ~/other-pin",
         "--pin-file can no longer be applied",
     );
-
-    // This refusal follows the exchange of the states.
-    let args = dta.machine.args("~/var/backups/dta/east --log-is-lost");
-    assert_refused(restore(&args), "the state is restored already");
+    assert_ends_in_place(&dta, "--log-is-lost", "the state is restored already");
 }
 
 /// Gives `test` the restore of the newest backup of `dta` on `machine`, before its first step.
 fn with_restore(dta: &TestDta, machine: &TestMachine, test: impl FnOnce(&DtaRestore<'_>)) {
-    let args: RestoreArgs = machine.args(dta.folder().to_str().unwrap());
+    with_restore_flags(dta, machine, "", test);
+}
+
+pub(super) fn with_restore_flags<T>(
+    dta: &TestDta,
+    machine: &TestMachine,
+    flags: &str,
+    test: impl FnOnce(&DtaRestore<'_>) -> T,
+) -> T {
+    let args: RestoreArgs = machine.args(&format!("{} {flags}", dta.folder().display()));
     let source = BackupSource::locate(&args.path, None).unwrap();
     let configuration = source.read_configuration(None).unwrap().unwrap();
     let backup = read_backup(&source.state).unwrap();
     let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
 
     let restore = InstanceRestore::new(&args, source, configuration).unwrap();
-    test(&DtaRestore::new(&restore, backup, key, Vec::new()).unwrap());
+    test(&DtaRestore::new(&restore, backup, key, Vec::new()).unwrap())
 }
 
 #[test]
@@ -436,7 +446,7 @@ fn a_new_node_key_is_not_adopted_without_the_recoverys_records() {
 }
 
 /// A login service with one backup, and the flag for its recovery key.
-fn backed_up_login() -> (TestMachine, PathBuf, String) {
+pub(super) fn backed_up_login() -> (TestMachine, PathBuf, String) {
     let machine = TestMachine::with_login_files();
     let login = machine.instance("login");
     let key = machine.path("login.recovery-key");
@@ -474,7 +484,7 @@ fn a_login_service_is_not_restored_over_the_key_of_a_new_one() {
 fn a_restore_that_has_written_its_state_resumes_only_with_the_same_backup() {
     let (_old, folder, key) = backed_up_login();
     let new = TestMachine::new();
-    new.write("etc/dta/login/restoring", "nightly-earlier.db");
+    record_restore(&new.instance("login"), "nightly-earlier.db");
     new.write("var/lib/dta-login/login/login.db", "");
     assert_ends(
         &new,

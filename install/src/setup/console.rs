@@ -41,7 +41,7 @@ pub(crate) struct ConsoleSetupArgs {
 
 impl ConsoleSetupArgs {
     /// For a console that is set up: applies the flags for its certificate, and refuses another address.
-    pub(crate) fn apply(&self, instance: &Instance) -> Result {
+    pub(crate) fn apply(&self, instance: &Instance) -> Result<bool> {
         let url = self.console.as_ref().map(Origin::as_str);
         instance.ensure_setting("--console", url, ServerRole::Console, "url")?;
         instance.ensure_setting(
@@ -52,16 +52,18 @@ impl ConsoleSetupArgs {
         )?;
 
         let Some(chain) = &self.console_cert else {
-            return Ok(());
+            return Ok(false);
         };
         let Some(listener) = TlsListenerConfig::find(&instance.config_dir(), ServerRole::Console)
         else {
-            return instance.ensure_setting(
-                "--console-cert",
-                Some(chain.display()),
-                ServerRole::Console,
-                "tls_cert",
-            );
+            return instance
+                .ensure_setting(
+                    "--console-cert",
+                    Some(chain.display()),
+                    ServerRole::Console,
+                    "tls_cert",
+                )
+                .map(|()| false);
         };
 
         let renewal = CertificateRenewal {

@@ -38,16 +38,18 @@ impl MonitorArgs {
     }
 
     /// For an instance that is set up: adds to its callers, and restarts the servers whose files have changed.
-    pub(crate) fn apply(&self, instance: &Instance) -> Result {
+    pub(crate) fn apply(&self, instance: &Instance) -> Result<bool> {
         if self.monitor_callers.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
 
+        let mut has_changed = false;
         for role in ROLES {
             if !instance.has_role(role) || !self.update_file(instance, role)? {
                 continue;
             }
 
+            has_changed = true;
             let file = instance.config_file(role);
             print_wrapped("", &format!("Set `monitor_callers` in {}.", file.display()));
             if instance.has_systemd() {
@@ -56,7 +58,7 @@ impl MonitorArgs {
                 print_wrapped("note: ", &format!("if the {role} is running, restart it."));
             }
         }
-        Ok(())
+        Ok(has_changed)
     }
 
     /// Returns whether the file has changed.

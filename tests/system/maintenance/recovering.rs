@@ -212,13 +212,13 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
 
     // A single file has no plan, like the folder of an earlier release.
     spare
-        .sh("rm east-recovery-2.toml etc/dta/east/restoring")
+        .sh("rm east-recovery-2.toml etc/dta/east/intent.json")
         .ok();
     let script = "dta restore ../east/single --root . --new-hsm --without-pins --yes \
                   --tls-key ../east/etc/dta/east/tls.key";
     assert_output_contains(spare.sh(script).failed(2), "or pass --no-approvers");
     spare
-        .sh("test ! -e east-recovery-2.toml; rm -f etc/dta/east/restoring")
+        .sh("test ! -e east-recovery-2.toml; rm -f etc/dta/east/intent.json")
         .ok();
     spare.sh("cp ../east/east-plan.toml ../other.toml .").ok();
     keep(begin("../east/single"));
