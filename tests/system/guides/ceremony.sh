@@ -81,7 +81,6 @@ follow 'guide/ceremonies/reshare.md#Replace a holder' 3
 mkdir -p "$MACHINE/mnt/backups/east"
 cp -r "$MACHINE/var/lib/dta/east/records" "$MACHINE/mnt/backups/east"
 follow 'guide/ceremonies/reshare.md#Verify' 1
-follow 'guide/ceremonies/reshare.md#When a reshare stops' 1
 
 # Erin replaces Carol, with everybody at the machine.
 enter

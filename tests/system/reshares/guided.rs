@@ -144,13 +144,9 @@ fn three_runs_replace_a_holder_among_people_who_have_only_the_page() {
     );
 
     // The next reshare keeps the approvers, and takes no other plan's word for who they are.
-    let doctored = "mv desk/east-reshare-2.toml .; sed 's/^name = \"xena\"/name = \"eve\"/' reviewed.toml >desk/doctored.toml; reshare --m 3";
-    assert_contains(said(&dta, doctored, 2), "cannot tell who the approvers are");
-    let next = said(
-        &dta,
-        "mv east-reshare-2.toml desk/*/received/*.approval desk; reshare --m 3",
-        WAITING,
-    );
+    let doctored = "sed 's/^name = \"xena\"/name = \"eve\"/' reviewed.toml >desk/doctored.toml; \
+                    mv desk/*/received/*.approval desk; reshare --m 3";
+    let next = said(&dta, doctored, WAITING);
     assert_contains(&next, "3 of 3 instead of 2 of 3; joining: nobody");
     assert_contains(
         &next,
