@@ -72,6 +72,7 @@ impl DtaWithHolders {
             manifest: manifest.clone(),
             signatures: signers.iter().map(sign).collect(),
             node_signature: committed_by(&node_key(), manifest),
+            endorsement: None,
         };
 
         let mut chain = self.chain.clone();

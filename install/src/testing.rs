@@ -416,6 +416,7 @@ impl TestDta {
             key: &self.keys.key(),
             next_key: None,
             transcript: "{}",
+            earlier_keys: None,
         };
         let mut state = StateDir::open(&self.state_dir()).unwrap();
         state.advance_manifest(succession).unwrap();

@@ -75,6 +75,7 @@ impl Controller {
             key: &controller.phase.ensure_unlocked()?.key,
             next_key: signed_change.next_key.as_ref(),
             transcript: stored.trim_end(),
+            earlier_keys: None,
         };
 
         tracing::info!("{}: committing", K::NAME);

@@ -422,6 +422,7 @@ impl ManifestDraft {
             manifest: self.manifest,
             signatures,
             node_signature: Some(node_signature),
+            endorsement: None,
         };
         let chain = match self.before {
             None => ManifestChain::verify(vec![signed]),

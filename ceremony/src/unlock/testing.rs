@@ -43,6 +43,7 @@ pub(super) fn reshared(dealt: DtaWithHolders) -> (DtaWithHolders, Vec<Zeroizing<
         signatures: signatures.collect(),
         manifest: manifest.clone(),
         node_signature: committed_by(&node_key(), &manifest),
+        endorsement: None,
     };
     chain.append(signed).unwrap();
     let old = shares.iter().map(HolderShare::encode).collect();

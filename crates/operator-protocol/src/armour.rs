@@ -57,10 +57,12 @@ pub enum ArmourKind {
     /// A login's request to become a customer.
     LoginRequest,
     LoginAnswer,
+    /// A holder's `.history` file.
+    KeyHistory,
 }
 
 impl ArmourKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::SessionRequest,
         Self::SessionAnswer,
         Self::ReshareRequest,
@@ -74,6 +76,7 @@ impl ArmourKind {
         Self::Approval,
         Self::LoginRequest,
         Self::LoginAnswer,
+        Self::KeyHistory,
     ];
 
     fn title(self) -> &'static str {
@@ -91,6 +94,7 @@ impl ArmourKind {
             Self::Approval => "APPROVAL",
             Self::LoginRequest => "LOGIN REQUEST",
             Self::LoginAnswer => "LOGIN ANSWER",
+            Self::KeyHistory => "KEY HISTORY",
         }
     }
 
@@ -110,6 +114,7 @@ impl ArmourKind {
             Self::Approval => "an approval",
             Self::LoginRequest => "a login service's request",
             Self::LoginAnswer => "a D-TA's answer to a login service",
+            Self::KeyHistory => "a key history",
         }
     }
 

@@ -28,6 +28,8 @@ pub mod change;
 pub mod drill_report;
 mod exit_codes;
 #[cfg(feature = "texts")]
+pub mod file_name;
+#[cfg(feature = "texts")]
 pub mod fingerprint;
 pub mod holder;
 #[cfg(unix)]

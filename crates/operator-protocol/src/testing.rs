@@ -139,7 +139,8 @@ impl ReshareDraft {
         let session = open(&self.chain, SessionPurpose::Reshare);
         let sign = |bytes: &[u8]| Ok::<_, Infallible>(signature("node", bytes));
         let (proposal, node_signature) =
-            SignedProposal::sign(self.manifest.clone(), self.plan.hash, &session, sign).unwrap();
+            SignedProposal::sign(self.manifest.clone(), None, self.plan.hash, &session, sign)
+                .unwrap();
         ReshareStateMachine::begin(ReshareInputs {
             session,
             chain: self.chain.clone(),
@@ -274,6 +275,7 @@ pub fn signed(manifest: Manifest, signers: &HolderSet) -> SignedManifest {
             .collect(),
         node_signature: Some(NodeSignature { node, signature }),
         manifest,
+        endorsement: None,
     }
 }
 

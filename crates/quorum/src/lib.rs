@@ -27,6 +27,7 @@ mod admin_chain;
 mod feldman;
 mod holder_set;
 mod ids;
+mod key_history;
 mod manifest;
 mod manifest_chain;
 mod manifest_pinning;
@@ -48,6 +49,7 @@ pub use ids::{
     AdminHash, AuthorityId, CheckValue, Epoch, IdError, ManifestHash, SetId, ShareIndex,
     ShareIndexError, Threshold, ThresholdError,
 };
+pub use key_history::{EarlierKeys, Endorsement, HistoryWrap, KeyHistory, SealedEndorsement};
 pub use manifest::{
     FormatVersion1, HsmKey, Manifest, ManifestError, ManifestSignature, NodeKey, NodeKeyAlgorithm,
     NodeSignature, NotAHolder, SignedManifest,

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 
 use crate::holder_set::{DomainSet, HolderSet, SetKind};
 use crate::ids::{CheckValue, Epoch, ManifestHash, ShareIndex};
+use crate::key_history::Endorsement;
 use crate::signing::{HolderSignature, HolderSigningKey, SignatureInvalid, SignaturePurpose};
 use crate::validated_text::{Name, Timestamp};
 
@@ -303,6 +304,9 @@ pub struct SignedManifest {
     /// The node's signature, in addition to the holders'.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_signature: Option<NodeSignature>,
+    /// Replaces the holders' signatures on a manifest that was restored from a key history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endorsement: Option<Endorsement>,
 }
 
 impl SignedManifest {

@@ -5,7 +5,7 @@
 //!
 //! A later manifest either keeps the epoch and all sets (an HSM was added), or starts the next epoch with an unused set
 //! id. A new epoch may also have a new recovery quorum. A recovery always starts a new epoch, and M holders of the recovery
-//! quorum sign it instead of the unlock set.
+//! quorum sign it instead of the unlock set. A reshare that was restored from a key history has an endorsement instead.
 //!
 //! Every manifest keeps the admin set of genesis. Later admin sets have their own chain.
 
@@ -95,6 +95,12 @@ impl ManifestChain {
     /// All manifests with their signatures, genesis first; never empty.
     pub fn manifests(&self) -> &[SignedManifest] {
         &self.manifests
+    }
+
+    /// The manifest that began this epoch.
+    pub fn first_of_epoch(&self, epoch: Epoch) -> Option<&Manifest> {
+        let mut manifests = self.manifests.iter().map(|signed| &signed.manifest);
+        manifests.find(|manifest| manifest.unlock.epoch() == epoch)
     }
 
     /// The set with this id and its kind, if any manifest of this D-TA lists it.
@@ -237,6 +243,9 @@ pub enum ChainLinkError {
         /// Holders who may sign but did not.
         missing: Vec<Name>,
     },
+    /// The endorsement does not verify, or is on a manifest that needs the holders' signatures.
+    #[error("its endorsement is invalid")]
+    BadEndorsement,
     /// The node's signature does not verify, or the node is not in the manifest.
     #[error("the signature of node {node} does not verify")]
     BadNodeSignature {
@@ -260,6 +269,10 @@ fn check_genesis(signed: &SignedManifest) -> Result<(), ChainLinkError> {
         return Err(ChainLinkError::GenesisRecovered);
     }
 
+    if signed.endorsement.is_some() {
+        return Err(ChainLinkError::BadEndorsement);
+    }
+
     let everyone = usize::from(manifest.unlock.threshold().n());
     check_signatures(signed, &manifest.unlock, everyone)
 }
@@ -281,6 +294,21 @@ fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(),
     }
 
     check_sets(chain, next)?;
+    if let Some(endorsement) = &signed.endorsement {
+        // An endorsement stands only for a reshare. The old node key must sign too: former holders can reconstruct the
+        // old unlock secret, but they lack the HSM.
+        let is_valid = signed.signatures.is_empty()
+            && next.authorised_by.is_none()
+            && next.unlock.epoch() != current.unlock.epoch()
+            && next.node_keys == current.node_keys
+            && signed.node_signature.is_some()
+            && endorsement.verifies(&current.unlock, next);
+        if !is_valid {
+            return Err(ChainLinkError::BadEndorsement);
+        }
+        return check_node_signature(signed);
+    }
+
     let signers = signing_set(current, next)?;
     check_signatures(signed, signers, usize::from(signers.threshold().m()))
 }

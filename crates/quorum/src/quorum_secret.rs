@@ -54,6 +54,11 @@ impl QuorumSecret {
         SoPin(Box::new(pin))
     }
 
+    /// For an **unlock** set: the secret in the form that signs an [`crate::Endorsement`].
+    pub fn to_master_secret(&self) -> mpin::MasterSecret {
+        mpin::MasterSecret::from_be_bytes(&to_be_bytes(&self.0)).expect("the scalar is in 1..r")
+    }
+
     pub(crate) fn from_scalar(scalar: Zeroizing<Scalar>) -> Self {
         Self(Box::new(scalar))
     }

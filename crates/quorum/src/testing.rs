@@ -175,6 +175,7 @@ pub fn signed_by(
         manifest,
         signatures,
         node_signature: None,
+        endorsement: None,
     }
 }
 

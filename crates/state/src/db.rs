@@ -13,11 +13,11 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use crate::error::StateError;
 
 /// The version of the schema below. Versions 4 to 6 have the tables of version 3, and allow more members in their rows.
-pub(crate) const SCHEMA_VERSION: i64 = 6;
+pub(crate) const SCHEMA_VERSION: i64 = 7;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
-pub(crate) const TABLE_COUNT: usize = SCHEMA_1.len() + ADDED_TABLES.len();
+pub(crate) const TABLE_COUNT: usize = SCHEMA_1.len() + ADDED_TABLES.len() + ADDED_IN_7.len();
 
 /// The tables of version 1; none has changed since.
 const SCHEMA_1: [&str; 9] = [
@@ -39,7 +39,7 @@ const SCHEMA_1: [&str; 9] = [
      mac BLOB NOT NULL) STRICT",
 ];
 
-/// The tables added after version 1. Version 3 added the last one, and version 2 the others.
+/// The tables of versions 2 and 3. Version 3 added the last one, and version 2 the others.
 const ADDED_TABLES: [&str; 6] = [
     "CREATE TABLE backup_key (id INTEGER PRIMARY KEY CHECK (id = 1), sealed BLOB NOT NULL) STRICT",
     "CREATE TABLE key_escrow (name TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT, WITHOUT ROWID",
@@ -50,8 +50,13 @@ const ADDED_TABLES: [&str; 6] = [
      mac BLOB NOT NULL) STRICT",
 ];
 
+const ADDED_IN_7: [&str; 1] = [
+    "CREATE TABLE earlier_keys (id INTEGER PRIMARY KEY CHECK (id = 1), since INTEGER NOT NULL, \
+     sealed BLOB NOT NULL) STRICT",
+];
+
 fn schema() -> impl Iterator<Item = &'static str> {
-    SCHEMA_1.into_iter().chain(ADDED_TABLES)
+    SCHEMA_1.into_iter().chain(ADDED_TABLES).chain(ADDED_IN_7)
 }
 
 /// Creates an empty database in an empty file. It uses a rollback journal, so that the file alone holds the whole
@@ -144,9 +149,10 @@ fn migrate(db: &mut Connection, version: i64) -> Result<(), StateError> {
         .map_err(failed)?;
 
     let present = schema_objects(&transaction)?;
-    for sql in ADDED_TABLES {
-        // From version 3 on, a missing table is damage, which an empty one would hide.
-        if version < 3 && !present.iter().any(|(_, existing)| existing == sql) {
+    // A missing table that the version should have is damage, which an empty one would hide.
+    let added: &[&str] = if version < 3 { &ADDED_TABLES } else { &[] };
+    for sql in added.iter().chain(&ADDED_IN_7) {
+        if !present.iter().any(|(_, existing)| existing == sql) {
             transaction.execute_batch(sql).map_err(failed)?;
         }
     }

@@ -39,6 +39,7 @@ mod escrow;
 mod files;
 mod hsm_secret;
 mod identifiers;
+mod key_history;
 mod locked_memory;
 mod locked_secrets;
 mod log_continuity;
@@ -78,6 +79,7 @@ pub use identifiers::{
     CustomerId, CustomerIdError, MasterKeyVersion, MasterKeyVersionError, SigningKeyId,
     SigningKeyIdError, UnknownNameError,
 };
+pub use key_history::history_wraps;
 pub use locked_memory::{LockMemoryError, check_memory_locking};
 pub use locked_secrets::{MemoryLockedSecret, memory_lock_failure, reserve_for_secrets};
 pub use log_continuity::{

@@ -50,9 +50,9 @@ impl Drop for MemoryLockedKey {
     }
 }
 
-/// Checks that this process can lock enough memory for `keys` keys at once.
+/// Checks that this process can lock enough memory for `keys` sealing keys at once. Each locks K and H.
 pub fn check_memory_locking(keys: usize) -> Result<(), LockMemoryError> {
-    (0..keys)
+    (0..2 * keys)
         .map(|_| MemoryLockedKey::new(|_| ()))
         .collect::<Result<Vec<_>, _>>()
         .map(drop)

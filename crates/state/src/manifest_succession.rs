@@ -10,7 +10,7 @@
 
 use std::fs::File;
 
-use quorum::{DomainSet, ManifestChain, SignedManifest};
+use quorum::{DomainSet, EarlierKeys, ManifestChain, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
 use crate::change::RegistryChange;
@@ -19,6 +19,7 @@ use crate::error::StateError;
 use crate::escrow::EscrowSubject;
 use crate::files::DATABASE;
 use crate::hsm_secret::WrappedHsmSecret;
+use crate::key_history::write_earlier_keys;
 use crate::log_continuity::{RegistryRootChange, write_session};
 use crate::registry_mac::{RegistryMacKey, RegistryRow, RegistryRows, RegistryTable};
 use crate::sealing_key::{SealedKey, SealingKey};
@@ -38,6 +39,8 @@ pub struct ManifestSuccession<'a> {
     pub key: &'a SealingKey,
     /// K of the next epoch, if the manifest begins one.
     pub next_key: Option<&'a SealingKey>,
+    /// The earlier keys of the change's key history. Without them, the stored ones last until their epoch ends.
+    pub earlier_keys: Option<&'a EarlierKeys>,
     /// The signed transcript. It is stored so that it survives if the process dies before delivering it.
     pub transcript: &'a str,
 }
@@ -76,6 +79,7 @@ impl StateDir {
             wraps,
             key,
             next_key,
+            earlier_keys,
             transcript,
         } = succession;
 
@@ -88,6 +92,8 @@ impl StateDir {
         check_wraps(&chain, &wraps)?;
         let resealer = next_key.map(|to| self.prepare_resealer(&chain, key, to));
         let resealer = resealer.transpose()?;
+        let kept = self.earlier_keys().filter(|_| next_key.is_none());
+        let earlier_keys = earlier_keys.or(kept).cloned();
 
         let transaction = self
             .db
@@ -114,6 +120,7 @@ impl StateDir {
             .execute("DELETE FROM wrap", [])
             .map_err(failed)?;
         insert_wraps(&transaction, &wraps)?;
+        write_earlier_keys(&transaction, earlier_keys.as_ref())?;
         insert_transcript(&transaction, generation, transcript)?;
         let verified = VerifiedRegistry::new(generation, &rows, after)?;
         let changed = verified.registry().clone();
@@ -124,6 +131,7 @@ impl StateDir {
 
         self.cache = RegistryCache::new(verified);
         self.update_manifests(chain, wraps);
+        self.earlier_keys = earlier_keys;
         if next_key.is_some() {
             // Old pages hold every master secret's escrow to the previous recovery quorum.
             self.begin_wiping_old_pages();

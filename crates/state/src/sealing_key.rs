@@ -43,31 +43,33 @@ pub struct SealContext {
 }
 
 impl SealContext {
+    /// The context of a manifest of this D-TA.
+    pub fn new(authority: AuthorityId, manifest: &Manifest) -> Self {
+        Self {
+            authority,
+            set_id: manifest.unlock.set_id(),
+            epoch: manifest.unlock.epoch(),
+        }
+    }
+
     /// The context of the current manifest.
     pub fn from_chain(chain: &ManifestChain) -> Self {
-        let unlock = &chain.current().unlock;
-        Self {
-            authority: chain.authority_id(),
-            set_id: unlock.set_id(),
-            epoch: unlock.epoch(),
-        }
+        Self::new(chain.authority_id(), chain.current())
     }
 
     /// The context of a genesis manifest, signed or not.
     pub fn from_genesis(genesis: &Manifest) -> Self {
-        Self {
-            authority: genesis.hash().into(),
-            set_id: genesis.unlock.set_id(),
-            epoch: genesis.unlock.epoch(),
-        }
+        Self::new(genesis.hash().into(), genesis)
     }
 }
 
 /// K, which exists only while both locks are open. It is kept in locked memory, wiped on drop, and never cloned or
 /// printed. Operations that need an unlocked D-TA take a reference to it.
 pub struct SealingKey {
-    key: MemoryLockedKey,
-    context: SealContext,
+    pub(crate) key: MemoryLockedKey,
+    /// H, which encrypts the earlier epochs' keys. A K that comes from the key history has none.
+    pub(crate) history: Option<MemoryLockedKey>,
+    pub(crate) context: SealContext,
 }
 
 impl SealingKey {
@@ -86,11 +88,17 @@ impl SealingKey {
 
         let hkdf = Hkdf::<Sha256>::new(Some(context.set_id.as_bytes()), &*ikm);
         let epoch = context.epoch.to_be_bytes();
-        let key = MemoryLockedKey::new(|key| {
-            hkdf.expand_multi_info(&[b"dta seal v1", &epoch], key)
-                .expect("32 bytes are within what HKDF-SHA256 gives");
-        })?;
-        Ok(Self { key, context })
+        let expand = |info: &[u8]| {
+            MemoryLockedKey::new(|key| {
+                hkdf.expand_multi_info(&[info, &epoch], key)
+                    .expect("32 bytes are within what HKDF-SHA256 gives");
+            })
+        };
+        Ok(Self {
+            key: expand(b"dta seal v1")?,
+            history: Some(expand(b"dta history seal v1")?),
+            context,
+        })
     }
 
     pub fn context(&self) -> &SealContext {
@@ -130,7 +138,7 @@ impl SealingKey {
         seal(
             self.key.bytes(),
             &self.master_aad(header),
-            &secret.to_be_bytes(),
+            &*secret.to_be_bytes(),
         )
     }
 
@@ -151,9 +159,7 @@ impl SealingKey {
         let aad = self.key_aad("dta log key v1\n", key.escrow.as_ref());
         open(&sub_key, &aad, &key.sealed)
             .and_then(|bytes| Some(Zeroizing::new(*bytes.first_chunk()?)))
-            .ok_or_else(|| SealError::DoesNotOpen {
-                what: "the audit log's key".to_owned(),
-            })
+            .ok_or_else(|| does_not_open("the audit log's key"))
     }
 
     /// Seals the backup key, with its escrow if it has one.
@@ -173,9 +179,7 @@ impl SealingKey {
         let aad = self.key_aad("dta backup key v1\n", key.escrow.as_ref());
         open(&sub_key, &aad, &key.sealed)
             .and_then(|bytes| Some(BackupKey::from_bytes(Zeroizing::new(*bytes.first_chunk()?))))
-            .ok_or_else(|| SealError::DoesNotOpen {
-                what: "the backup key".to_owned(),
-            })
+            .ok_or_else(|| does_not_open("the backup key"))
     }
 
     /// The key of the registry's MACs.
@@ -319,6 +323,8 @@ pub enum SealError {
     DomainKey,
     #[error("the system provided no random bytes")]
     Random,
+    #[error(transparent)]
+    Memory(#[from] LockMemoryError),
 }
 
 base::into_error!(SealError => |_| base::ExitKind::Failed);
@@ -338,17 +344,24 @@ impl SealError {
             Self::DomainKey => Some(
                 "create a new recovery quorum by running a reshare with a [domain] table in its plan",
             ),
+            Self::Memory(error) => Some(error.remedy()),
             Self::Wiped { .. } | Self::Random => None,
         }
     }
 }
 
-fn framed<T: Serialize>(first_line: &str, header: &T) -> Vec<u8> {
+pub(crate) fn does_not_open(what: &str) -> SealError {
+    SealError::DoesNotOpen {
+        what: what.to_owned(),
+    }
+}
+
+pub(crate) fn framed<T: Serialize>(first_line: &str, header: &T) -> Vec<u8> {
     let json = base::json::canonical(header);
     [first_line.as_bytes(), &json].concat()
 }
 
-fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8; 32]) -> Result<SealedSecret, SealError> {
+pub(crate) fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8]) -> Result<SealedSecret, SealError> {
     let mut nonce = [0; NONCE_BYTES];
     aws_lc_rs::rand::fill(&mut nonce).map_err(|_| SealError::Random)?;
 
@@ -361,7 +374,7 @@ fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8; 32]) -> Result<SealedSecret, S
             Aad::from(aad),
             &mut *buffer,
         )
-        .expect("AES-GCM seals 32 bytes");
+        .expect("the secret is far shorter than the limit of AES-GCM");
 
     Ok(SealedSecret {
         nonce,
@@ -369,7 +382,11 @@ fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8; 32]) -> Result<SealedSecret, S
     })
 }
 
-fn open(key: &[u8; 32], aad: &[u8], sealed: &SealedSecret) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn open(
+    key: &[u8; 32],
+    aad: &[u8],
+    sealed: &SealedSecret,
+) -> Option<Zeroizing<Vec<u8>>> {
     let mut buffer = Zeroizing::new(sealed.ciphertext.clone());
     let nonce = Nonce::assume_unique_for_key(sealed.nonce);
     let length = cipher(key)

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 
-use quorum::{AuthorityId, DomainSet, ManifestChain, SignedManifest};
+use quorum::{AuthorityId, DomainSet, EarlierKeys, ManifestChain, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, params};
 use zeroize::Zeroizing;
 
@@ -23,10 +23,13 @@ use crate::files::{
 };
 use crate::hsm_secret::WrappedHsmSecret;
 use crate::identifiers::{CustomerId, MasterKeyVersion};
+use crate::key_history::read_earlier_keys;
 use crate::log_continuity::{UnlockSessionId, check_session};
 use crate::registry::CustomerRegistry;
 use crate::registry_mac::{RegistryMacKey, RegistryRows};
-use crate::sealing_key::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
+use crate::sealing_key::{
+    SealContext, SealError, SealedKey, SealedSecret, SealingKey, does_not_open,
+};
 use crate::verified_registry::RegistryCache;
 
 /// The initial state of a D-TA.
@@ -48,6 +51,7 @@ pub struct StateDir {
     pub(crate) cache: RegistryCache,
     chain: ManifestChain,
     wraps: Vec<WrappedHsmSecret>,
+    pub(crate) earlier_keys: Option<EarlierKeys>,
     /// Whether the commit of a reshare or an HSM change failed, so the next start may find either manifest.
     pub(crate) in_doubt: bool,
     /// Whether the write-ahead log may hold pages from before a reshare, or before a key was retired.
@@ -143,6 +147,11 @@ impl StateDir {
     /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
     pub fn wraps(&self) -> &[WrappedHsmSecret] {
         &self.wraps
+    }
+
+    /// The earlier epochs' keys, from the last key history. They are unauthenticated until they are decrypted.
+    pub fn earlier_keys(&self) -> Option<&EarlierKeys> {
+        self.earlier_keys.as_ref()
     }
 
     /// The wrap of the HSM with this serial number.
@@ -293,6 +302,7 @@ impl StateDir {
 
         Ok(Self {
             path: path.to_owned(),
+            earlier_keys: read_earlier_keys(&db)?,
             db,
             cache: RegistryCache::default(),
             chain,
@@ -395,12 +405,6 @@ fn new_backup_key(chain: &ManifestChain, key: &SealingKey) -> Result<SealedKey, 
     let domain = chain.current().domain.as_ref();
     let subject = (EscrowSubject::BackupKey, backup_key.bytes());
     key.seal_backup_key(&backup_key, escrow(domain, chain.authority_id(), subject)?)
-}
-
-fn does_not_open(what: &str) -> SealError {
-    SealError::DoesNotOpen {
-        what: what.to_owned(),
-    }
 }
 
 /// Writes the manifest with this number, counting from 1.

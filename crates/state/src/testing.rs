@@ -207,6 +207,7 @@ impl TestKeyMaterial {
             key: &self.key(),
             next_key: Some(&self.key_of(next)),
             transcript: r#"{"how":"it was"}"#,
+            earlier_keys: None,
         })
     }
 

@@ -68,6 +68,7 @@ impl DismissedHolders {
             node_signature: (kind == SetKind::Unlock)
                 .then(|| commit_signature(&manifest, &self.token, &self.true_node)),
             manifest,
+            endorsement: None,
         };
         chain.append(signed).unwrap();
     }

@@ -171,6 +171,7 @@ pub fn with_an_unmarked_set(dta: &Dta, task: &AnswerTask) -> AnswerTask {
             &request.session.session.node,
         )),
         manifest,
+        endorsement: None,
     };
     chain.append(signed).unwrap();
 

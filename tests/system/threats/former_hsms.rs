@@ -74,6 +74,7 @@ impl TokenAttacker<'_> {
             manifest: manifest.clone(),
             signatures: [2, 3].map(sign).into(),
             node_signature,
+            endorsement: None,
         });
         ManifestChain::verify(manifests).map_err(|error| error.to_string())
     }

@@ -111,6 +111,7 @@ impl OpenHsmChange {
             manifest: self.manifest().clone(),
             signatures: self.signatures.all().cloned().collect(),
             node_signature: Some(self.node_signature.clone()),
+            endorsement: None,
         }
     }
 

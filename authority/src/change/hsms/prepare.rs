@@ -252,7 +252,7 @@ impl Controller {
 
         let sign = |bytes: &[u8]| self.sign_as_node(bytes);
         let (proposal, node_signature) =
-            SignedProposal::sign(manifest, approved_change.plan.hash, &session, sign)?;
+            SignedProposal::sign(manifest, None, approved_change.plan.hash, &session, sign)?;
         Ok(OpenHsmChange {
             approved_change: input.approved_change,
             proposal,

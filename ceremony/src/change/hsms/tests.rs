@@ -123,6 +123,7 @@ impl HsmChangeFixture {
                 signature: HolderSignature::from_bytes(signature.try_into().unwrap()),
             }),
             manifest,
+            endorsement: None,
         };
         chain.append(signed).unwrap();
         let token = TranscriptHsmToken {
@@ -167,6 +168,7 @@ fn propose(session: &SignedSession, plan: &HsmChangePlan, manifest: Manifest) ->
         session: Hex(*session.session.hash().as_bytes()),
         plan: plan.hash.0,
         manifest,
+        history: None,
     };
     let signature = node_sign(&node_key(), &proposal.signed_bytes());
     SignedProposal {

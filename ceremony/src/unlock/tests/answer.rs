@@ -77,6 +77,7 @@ fn a_made_up_authority_with_the_real_roster_is_refused() {
         manifest,
         signatures,
         node_signature: None,
+        endorsement: None,
     };
     let made_up = ManifestChain::verify(vec![signed]).unwrap();
 
@@ -179,6 +180,7 @@ fn a_change_that_the_holders_signed_counts_only_if_an_earlier_node_has_committed
                 ],
                 node_signature: committer.map(|key| committed_by(key, &manifest).unwrap()),
                 manifest: manifest.clone(),
+                endorsement: None,
             };
             dealt.chain.append(signed).unwrap();
         }
@@ -209,6 +211,7 @@ fn a_manifest_that_follows_within_its_epoch_is_newer_and_the_one_before_it_is_th
         node_signature: committed_by(&node_key(), &manifest),
         manifest,
         signatures: vec![signature],
+        endorsement: None,
     };
     dealt.chain.append(signed).unwrap();
     let authority = before.authority_id();
@@ -353,6 +356,7 @@ fn a_new_share_goes_to_no_other_successor_that_the_old_holders_sign() {
         signatures: signatures.collect(),
         node_signature: committed_by(&node_key(), &manifest),
         manifest,
+        endorsement: None,
     };
     fixture.dealt.chain = genesis;
     fixture.dealt.chain.append(signed).unwrap();

@@ -5,6 +5,8 @@
 //! manifest, and the authority switches to it in one transaction. [`ChangePlan`] is where the two differ.
 
 pub mod hsms;
+#[cfg(feature = "texts")]
+mod key_history;
 mod proposal;
 #[cfg(feature = "texts")]
 mod request;
@@ -18,6 +20,8 @@ use crate::plan::{Approvable, PlanMistakes};
 use crate::session::SessionPurpose;
 use crate::steps::CeremonyStep;
 
+#[cfg(feature = "texts")]
+pub use key_history::{KeyHistoryError, KeyHistoryFile};
 pub use proposal::{ManifestProposal, PROPOSAL_PURPOSE, SignedProposal};
 #[cfg(feature = "texts")]
 pub use request::{ChangeRequestError, ManifestChangeRequest, PlanTextMismatch};

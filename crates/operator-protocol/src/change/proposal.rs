@@ -1,13 +1,15 @@
 //! The next manifest, as the authority proposes it to the holders. It is canonical JSON.
 //!
 //! ```text
-//! proposal      {"proposal":{"manifest":{...},"plan":"64 hex","session":"64 hex","v":1},"signature":"128 hex"}
+//! proposal      {"proposal":{"history":{...},"manifest":{...},"plan":"64 hex","session":"64 hex","v":1},"signature":"128 hex"}
 //!               signed by the node key over "dta reshare proposal v1\n" || canonical JSON of `proposal`; `session` is the
 //!               session hash, `plan` SHA-256 of the plan file, `manifest` the successor without signatures
 //! ```
 
 use base::{Hex, json};
-use quorum::{FormatVersion1, HolderSignature, Manifest, NodeKey, NodeSignature, SignaturePurpose};
+use quorum::{
+    FormatVersion1, HolderSignature, KeyHistory, Manifest, NodeKey, NodeSignature, SignaturePurpose,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::PlanHash;
@@ -27,6 +29,9 @@ pub struct ManifestProposal {
     pub plan: Hex<32>,
     /// The proposed manifest.
     pub manifest: Manifest,
+    /// What the holders save, so that earlier backups can be restored after the change has destroyed a seal key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<KeyHistory>,
 }
 
 impl ManifestProposal {
@@ -51,6 +56,7 @@ impl SignedProposal {
     /// signature on the manifest itself.
     pub fn sign<E>(
         manifest: Manifest,
+        history: Option<KeyHistory>,
         plan: PlanHash,
         session: &QuorumSession,
         mut sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
@@ -65,6 +71,7 @@ impl SignedProposal {
             session: Hex(*session.hash().as_bytes()),
             plan: plan.0,
             manifest,
+            history,
         };
         let signature = Hex(sign(&proposal.signed_bytes())?);
 

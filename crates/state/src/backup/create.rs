@@ -69,6 +69,7 @@ impl StateDir {
             chain: self.chain(),
             admin: admin.as_ref().map_or(&[], AdminChain::records),
             wraps: self.wraps(),
+            earlier_keys: self.earlier_keys(),
             log_key: &self.sealed_log_key()?,
             backup_key: &self.sealed_backup_key()?,
             stored: &stored,

@@ -1,8 +1,8 @@
 //! A backup's document and trailer as JSON. Parsing accepts only exactly what we would write.
 
 use quorum::{
-    AdminChain, FormatVersion1, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest,
-    Timestamp,
+    AdminChain, EarlierKeys, FormatVersion1, HsmKey, ManifestChain, Name, SignedAdminRecord,
+    SignedManifest, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
@@ -35,6 +35,8 @@ pub(super) struct BackupDocument {
     /// The signed note.
     pub(super) checkpoint: String,
     pub(super) created: Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) earlier_keys: Option<EarlierKeys>,
     #[serde(serialize_with = "sorted")]
     pub(super) log_key: KeyJson,
     /// The node that signs the backup.
@@ -118,6 +120,7 @@ pub(super) struct BackupContents<'a> {
     pub(super) chain: &'a ManifestChain,
     pub(super) admin: &'a [SignedAdminRecord],
     pub(super) wraps: &'a [WrappedHsmSecret],
+    pub(super) earlier_keys: Option<&'a EarlierKeys>,
     pub(super) log_key: &'a SealedKey,
     pub(super) backup_key: &'a SealedKey,
     pub(super) stored: &'a StoredRegistry,
@@ -144,6 +147,7 @@ impl BackupDocument {
             chain: contents.chain.manifests().to_vec(),
             admin: contents.admin.to_vec(),
             wraps: contents.wraps.iter().map(wrap).collect(),
+            earlier_keys: contents.earlier_keys.cloned(),
             log_key: key(contents.log_key),
             backup_key: key(contents.backup_key),
             registry: RegistryJson::new(contents.stored),

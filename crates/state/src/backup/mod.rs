@@ -20,7 +20,9 @@ mod restore;
 mod size;
 
 use mpin::MasterSecret;
-use quorum::{ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp};
+use quorum::{
+    EarlierKeys, ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp,
+};
 use sha2::{Digest, Sha256};
 
 pub use self::create::BackupMetadata;
@@ -38,15 +40,17 @@ use crate::sealing_key::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: SignaturePurpose = SignaturePurpose::new("dta backup v1");
-/// Version 2 allows threshold shares, version 3 their split orders, and version 4 a revocation's requested day.
-const VERSION_LINES: [&[u8]; 4] = [
+/// Version 2 allows threshold shares, version 3 their split orders, version 4 a revocation's requested day, and
+/// version 5 the earlier keys.
+const VERSION_LINES: [&[u8]; 5] = [
     b"dta backup v1",
     b"dta backup v2",
     b"dta backup v3",
+    b"dta backup v4",
     VERSION_LINE,
 ];
 /// The first line of a new backup.
-const VERSION_LINE: &[u8] = b"dta backup v4";
+const VERSION_LINE: &[u8] = b"dta backup v5";
 /// The maximum size of a backup file. Beyond [`FULL_REGISTRY_LEN`], it has room for the manifests and for all the
 /// revocations that a D-TA accepts, so that no customer can make a backup impossible.
 pub const MAX_BACKUP_LEN: usize = 120 * 1024 * 1024;
@@ -188,6 +192,11 @@ impl StateBackup {
     /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
     pub fn wraps(&self) -> &[WrappedHsmSecret] {
         &self.wraps
+    }
+
+    /// The keys of the epochs before the backup's.
+    pub fn earlier_keys(&self) -> Option<&EarlierKeys> {
+        self.document.earlier_keys.as_ref()
     }
 
     /// The registry, unverified. Use it only for display, unless [`StateBackup::decrypt`] or [`StateBackup::decrypt_with_domain`] has

@@ -7,6 +7,7 @@ use base::ExitKind;
 use super::{BackupError, StateBackup};
 use crate::admin_records::insert_admin;
 use crate::error::StateError;
+use crate::key_history::write_earlier_keys;
 use crate::state_dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
 
 impl StateDir {
@@ -25,6 +26,7 @@ impl StateDir {
             insert_chain(db, &backup.chain)?;
             insert_admin(db, &backup.admin)?;
             insert_wraps(db, &backup.wraps)?;
+            write_earlier_keys(db, backup.earlier_keys())?;
             insert_sealed(db, "log_key", &log_key)?;
             insert_sealed(db, "backup_key", &backup_key)?;
             backup.stored.write(db)

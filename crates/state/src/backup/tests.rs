@@ -131,7 +131,7 @@ fn a_backup_with_a_threshold_share_opens_and_restores() {
     added.unwrap();
     let registry = state.unlock(&key).unwrap();
     let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
-    assert!(text.starts_with("dta backup v4\n"));
+    assert!(text.starts_with("dta backup v5\n"));
 
     let read = StateBackup::parse(text.as_bytes()).unwrap();
     assert_eq!(read.decrypt(&key).unwrap(), registry);
@@ -222,7 +222,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
         "from requested at points",
         "split transcript created number threshold commitment generation replaces finished_at",
         "id created expires suite threshold commitment members dealers",
-        "admin backup_key chain checkpoint created log_key node registry tool v wraps",
+        "admin backup_key chain checkpoint created earlier_keys log_key node registry tool v wraps",
     ];
     assert_eq!(
         (
@@ -230,7 +230,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
             VERSION_LINES.len(),
             stored.join("\n")
         ),
-        (6, 4, known.join("\n"))
+        (7, 5, known.join("\n"))
     );
 }
 
@@ -348,7 +348,7 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "it was converted to Windows line endings",
         ),
         (
-            text.replacen("v4", "v5", 1),
+            text.replacen("v5", "v6", 1),
             "its backup format version is not 1, 2, 3 or 4",
         ),
         (

@@ -131,7 +131,7 @@ fn a_master_key_proves_knowledge_bound_to_authority_customer_version_and_suite()
 }
 
 #[test]
-fn k_is_what_the_documentation_says() {
+fn k_h_and_e_are_what_the_documentation_says() {
     use hmac::{Hmac, KeyInit, Mac};
     // HKDF (RFC 5869) computed by hand, for one block.
     let context = TestKeyMaterial::new().context();
@@ -144,6 +144,13 @@ fn k_is_what_the_documentation_says() {
     let prk = hmac(context.set_id.as_bytes(), &[&[1; 32], &[2; 32]]);
     let okm = hmac(&prk, &[b"dta seal v1", &context.epoch.to_be_bytes(), &[1]]);
     assert_eq!(key.key.bytes(), &okm);
+    let okm = hmac(&prk, &[b"dta history seal v1", &[0, 0, 0, 1], &[1]]);
+    assert_eq!(key.history.unwrap().bytes(), &okm);
+
+    let manifest = TestKeyMaterial::new().manifest.manifest;
+    let prk = hmac(manifest.unlock.set_id().as_bytes(), &[&[1; 32]]);
+    let okm = hmac(&prk, &[b"dta endorsement seal v1", &[0, 0, 0, 1], &[1]]);
+    assert_eq!(*khsm([1; 32]).endorsement_key(&manifest), okm);
 }
 
 #[test]

@@ -102,6 +102,7 @@ fn change_hsms(state: &mut StateDir, world: &TestKeyMaterial) {
             key: &key,
             next_key: None,
             transcript: "{}",
+            earlier_keys: None,
         };
         done(state.advance_manifest(change).unwrap().generation);
     }

@@ -4,36 +4,24 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
+use operator_protocol::file_name::{portable_char, portable_file_name};
 use quorum::{Epoch, Name, SetId, SetKind, ShareHeader, ShareIndex};
-use unicode_normalization::UnicodeNormalization;
 
 /// The beginning of the name, for people: `east-unlock-alice-`. No program relies on it, and older files have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareFileLabel(String);
 
 impl ShareFileLabel {
-    /// Drops accents and replaces other special characters with `_`, so that the name can be typed on any keyboard and
-    /// needs no shell quoting.
     #[must_use]
     pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
-        Self::sanitise(&format!("{authority}-{set}-{holder}-"))
+        Self(portable_file_name(&format!("{authority}-{set}-{holder}-")))
     }
 
     /// Whether the label names this D-TA and this kind of set.
     #[must_use]
     pub fn is_for(&self, authority: &Name, set: SetKind) -> bool {
         self.0
-            .starts_with(&Self::sanitise(&format!("{authority}-{set}-")).0)
-    }
-
-    fn sanitise(label: &str) -> Self {
-        Self(
-            label
-                .trim_start_matches(['-', '.'])
-                .chars()
-                .map(sanitise_char)
-                .collect(),
-        )
+            .starts_with(&portable_file_name(&format!("{authority}-{set}-")))
     }
 
     /// The part before the set id in the name of a share file or page.
@@ -53,7 +41,7 @@ impl ShareFileLabel {
         SetKind::ALL.into_iter().find_map(|kind| {
             let end: String = format!("-{kind}-{holder}-")
                 .chars()
-                .map(sanitise_char)
+                .map(portable_char)
                 .collect();
             Some((self.0.strip_suffix(end.as_str())?, kind))
         })
@@ -77,14 +65,6 @@ pub fn authority_in_file_name(path: &Path, share: &ShareHeader) -> Option<String
     let label = ShareFileLabel::from_path(path, share.set_id);
     let (authority, _) = label.authority_and_kind(&share.holder)?;
     Some(authority.to_owned())
-}
-
-fn sanitise_char(c: char) -> char {
-    match c.nfd().next() {
-        Some(letter) if letter.is_ascii_alphanumeric() => letter,
-        _ if c.is_alphanumeric() || "-.".contains(c) => c,
-        _ => '_',
-    }
 }
 
 /// The end of the name, for programs: `SETID-EPOCH-INDEX-COPY.share`.

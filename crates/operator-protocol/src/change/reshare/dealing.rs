@@ -129,7 +129,7 @@ impl<'a> ReshareDealing<'a> {
         }
 
         let (proposal, node_signature) =
-            SignedProposal::sign(manifest, self.plan.hash, &session, sign)?;
+            SignedProposal::sign(manifest, None, self.plan.hash, &session, sign)?;
         Ok(ReshareStateMachine::begin(ReshareInputs {
             session,
             chain: self.chain.clone(),

@@ -405,6 +405,7 @@ impl ReshareStateMachine {
             manifest: self.manifest().clone(),
             signatures: self.consents.values().cloned().collect(),
             node_signature: Some(self.node_signature.clone()),
+            endorsement: None,
         })?;
 
         // Prove that the new shares reconstruct their secrets before anything is committed.

@@ -422,3 +422,56 @@ fn a_manifest_that_lists_suites_allows_no_other() {
     manifest.suites = Some(vec!["RO".parse().unwrap()]);
     assert!(manifest.allows_suite("RO") && !manifest.allows_suite("MILAGRO"));
 }
+
+#[test]
+fn an_endorsement_by_the_old_unlock_secret_stands_only_for_a_reshare_that_the_old_node_signed() {
+    let (chain, old) = genesis(2, 3, &mut rng(1));
+    let endorsed = |manifest: Manifest, set: &TestSet| SignedManifest {
+        endorsement: Some(
+            crate::Endorsement::sign(&set.secret.to_master_secret(), &manifest).unwrap(),
+        ),
+        node_signature: Some(NodeSignature {
+            node: manifest.node_keys[0].node.clone(),
+            signature: signing_key(200)
+                .sign(SignaturePurpose::MANIFEST, manifest.hash().as_bytes()),
+        }),
+        signatures: vec![],
+        manifest,
+    };
+    let next = successor(&chain, 2);
+    let good = endorsed(next.clone(), &old);
+    let mut longer = chain.clone();
+    longer.append(good.clone()).unwrap();
+    assert_eq!(ManifestChain::from_json(&longer.to_json()).unwrap(), longer);
+
+    let mut other_node = next.clone();
+    other_node.node_keys[0].node = "node-2".parse().unwrap();
+    let mut same_epoch = chain.current().clone();
+    same_epoch.predecessor = next.predecessor;
+    for bad in [
+        endorsed(next, &TestSet::new(2, 3, &mut rng(9))),
+        endorsed(other_node, &old),
+        endorsed(same_epoch, &old),
+        SignedManifest {
+            node_signature: None,
+            ..good.clone()
+        },
+        SignedManifest {
+            endorsement: good.endorsement,
+            ..endorsed(successor(&chain, 3), &old)
+        },
+    ] {
+        assert_eq!(
+            refused(vec![chain.manifests()[0].clone(), bad]),
+            "manifest 2 is invalid: its endorsement is invalid"
+        );
+    }
+    let first = SignedManifest {
+        endorsement: good.endorsement,
+        ..good_genesis()
+    };
+    assert_eq!(
+        refused(vec![first]),
+        "manifest 1 is invalid: its endorsement is invalid"
+    );
+}

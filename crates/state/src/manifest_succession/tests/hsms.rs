@@ -15,6 +15,7 @@ fn change(
         key,
         next_key: None,
         transcript: HOW,
+        earlier_keys: None,
     })
 }
 
@@ -89,6 +90,7 @@ fn a_successor_needs_the_current_key_and_a_next_key_only_for_a_new_epoch() {
             key,
             next_key,
             transcript: HOW,
+            earlier_keys: None,
         });
         assert!(
             matches!(outcome, Err(StateError::OtherSealingKey)),

@@ -88,6 +88,7 @@ fn a_reshare_to_another_key_or_wrap_or_manifest_is_refused_and_nothing_changes()
             key: from,
             next_key: Some(to),
             transcript: "{}",
+            earlier_keys: None,
         };
         state.advance_manifest(reshare).unwrap_err().to_string()
     };

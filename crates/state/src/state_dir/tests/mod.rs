@@ -212,11 +212,11 @@ fn a_left_over_of_an_interrupted_genesis_is_in_nobodys_way() {
 #[test]
 fn a_newer_schema_is_refused_by_number() {
     let (_world, _directory, path) = genesis();
-    run_raw_sql(&path, "PRAGMA user_version = 7");
+    run_raw_sql(&path, "PRAGMA user_version = 8");
     let error = refused(&path);
     assert_eq!(
         error.to_string(),
-        "state.db has schema version 7, but this program supports version 6"
+        "state.db has schema version 8, but this program supports version 7"
     );
     assert_eq!(
         error.remedy(),
@@ -275,16 +275,19 @@ fn a_database_of_version_1_with_additions_or_gaps_is_refused_and_stays_as_it_is(
 }
 
 #[test]
-fn a_database_of_version_3_to_5_gets_the_present_version_unless_it_has_lost_a_table() {
-    for version in 3..=5 {
+fn a_database_of_version_3_to_6_gets_the_present_version_unless_it_has_lost_a_table() {
+    for version in 3..=6 {
         let (world, _directory, path) = genesis();
-        run_raw_sql(&path, &format!("PRAGMA user_version = {version}"));
+        run_raw_sql(
+            &path,
+            &format!("DROP TABLE earlier_keys; PRAGMA user_version = {version}"),
+        );
         let state = StateDir::open(&path).unwrap();
         state.unlock(&world.key()).unwrap();
         let found = state
             .db
             .pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0));
-        assert_eq!(found.unwrap(), 6);
+        assert_eq!(found.unwrap(), 7);
         drop(state);
 
         run_raw_sql(
@@ -294,7 +297,7 @@ fn a_database_of_version_3_to_5_gets_the_present_version_unless_it_has_lost_a_ta
         assert!(
             refused(&path)
                 .to_string()
-                .ends_with("it has 14 tables, expected 15")
+                .ends_with("it has 15 tables, expected 16")
         );
     }
 }
