@@ -219,8 +219,6 @@ pub fn main() -> ExitCode {
     server_support::monitoring::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
     server_support::monitoring::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
-    ceremony::change::off_site_backup::BACK_UP_OFF_SITE
-        .get_or_init(|| install::backup::back_up_off_site);
 
     if cli.non_interactive {
         cli_support::terminal_io::disable_prompts();

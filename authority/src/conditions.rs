@@ -20,7 +20,6 @@ pub(crate) enum ConditionSource {
     TileRead,
     ShardRotation,
     ProxyAcks,
-    KeyRetention,
 }
 
 /// The conditions that hold right now.

@@ -98,11 +98,9 @@ pub(crate) struct ControllerState {
     pub(crate) change: Option<OpenChange>,
     /// When to check again for seal keys to destroy.
     pub(crate) next_retirement: Option<Instant>,
-    /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
-    pub(crate) newest_key: Option<quorum::Name>,
     /// Spare HSMs that an operator has declared gone while the HSM in use had no seal key.
     pub(crate) dead_spares: Vec<quorum::HsmKey>,
-    /// The socket that the operator named for the last removed HSM, whose keys may have to wait for a backup.
+    /// The socket that the operator named for the last removed HSM, in case its keys could not be destroyed at once.
     pub(crate) removed_hsm_socket: Option<PathBuf>,
     /// An open drill, or a backup that was uploaded for a drill.
     pub(crate) drills: DrillState,
@@ -151,7 +149,6 @@ impl Controller {
                 change: None,
                 // The previous process may have died during a reshare.
                 next_retirement: Some(Instant::now()),
-                newest_key: None,
                 dead_spares: Vec::new(),
                 removed_hsm_socket: None,
                 drills: DrillState::default(),
@@ -330,14 +327,6 @@ impl Controller {
             | OperatorOp::DrillShare { .. }
             | OperatorOp::DrillClose {}
             | OperatorOp::DrillRecord { .. }) => self.drill(controller, op),
-            OperatorOp::OffSiteCheck { max_age } => self
-                .check_off_site_backup(&controller.state, max_age.map(Duration::from_secs))
-                .map(OperatorReplyBody::from),
-            OperatorOp::SealKeysRetire {
-                without_off_site_backup,
-            } => self
-                .retire_keys_now(controller, without_off_site_backup)
-                .map(OperatorReplyBody::from),
             OperatorOp::Backup {} => self
                 .backup(controller, operator)
                 .map(OperatorReplyBody::from),

@@ -89,7 +89,6 @@ use self::startup::StartupState;
 use self::status::StatusTracker;
 use self::unlock::vault::KeyringVault;
 
-pub use self::change::off_site_backup::WAIVER_FILE;
 pub use self::config::Config;
 pub use self::hsm_reclaim::reclaim_stopped;
 pub use self::registry::used_key_versions::KEY_VERSIONS_FILE;

@@ -72,11 +72,12 @@ pub(crate) struct UnloggedGenerations {
 }
 
 /// The events that the running authority keeps track of.
-const TRACKED_EVENTS: [EventName; 8] = [
+const TRACKED_EVENTS: [EventName; 9] = [
     EventName::Drill,
     EventName::DrillOverdue,
     EventName::HsmAdded,
     EventName::HsmDeclaredGone,
+    EventName::ReshareOpened,
     EventName::Restored,
     EventName::SealKeyDestroyed,
     EventName::ShardOpened,

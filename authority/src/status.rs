@@ -18,7 +18,7 @@ use operator_protocol::operator::{
 };
 use operator_protocol::session::QuorumSession;
 use operator_protocol::temporary_holder;
-use quorum::{HsmKey, ManifestChain};
+use quorum::{HsmKey, ManifestChain, Name};
 use server_support::proxy_link::{ClockReport, IssuingHealth};
 use state::StateDir;
 use wire::signature::SKEW_SECONDS;
@@ -33,9 +33,6 @@ use crate::unlock::phase::AuthorityPhase;
 
 /// How long a clock report stays valid. A proxy reports the customers' time every second while it has an estimate.
 const CLOCK_REPORT_LIFETIME: Duration = Duration::from_secs(3);
-
-/// How long an operator's wish for an off-site copy lasts. The timer that makes the copy looks every minute.
-const COPY_REQUEST_LIFETIME: Duration = Duration::from_secs(90);
 
 /// The state that the controller last published.
 #[derive(Clone, Debug)]
@@ -66,8 +63,6 @@ pub(crate) struct StatusTracker {
     /// When the last backup was created, in Unix seconds.
     last_backup: Mutex<Option<u64>>,
     state_digest: Mutex<Option<base::Hash>>,
-    /// When an operator last found the off-site backup too old for a change.
-    copy_requested: Mutex<Option<Instant>>,
     /// How far a clock of this D-TA is ahead of the customers' clocks, and when a proxy reported it.
     clock_difference: Mutex<Option<(i64, Instant)>>,
 }
@@ -136,7 +131,6 @@ impl StatusTracker {
             hsm_checkpoint: Mutex::default(),
             last_backup: Mutex::default(),
             state_digest: Mutex::default(),
-            copy_requested: Mutex::default(),
             clock_difference: Mutex::default(),
             log,
             max_unsigned: Mutex::new(max_unsigned),
@@ -179,12 +173,15 @@ impl StatusTracker {
     /// Records a newly logged event about HSMs or their keys.
     pub(crate) fn record_key_event(&self, event: &AuditEvent) {
         lock(&self.keys).record_event(event);
+    }
 
-        if self.conditions.is_degraded(ConditionSource::KeyRetention)
-            && self.keys_pending_destruction().is_empty()
-        {
-            self.conditions.record(ConditionSource::KeyRetention, None);
-        }
+    /// Records the label of a reshare's seal key, before any HSM has that key.
+    pub(crate) fn record_newest_key(&self, label: &Name) {
+        lock(&self.keys).newest_key = Some(label.clone());
+    }
+
+    pub(crate) fn newest_key(&self) -> Option<Name> {
+        lock(&self.keys).newest_key.clone()
     }
 
     /// Records why destruction failed on an HSM, or `None` on success. Returns whether the reason changed.
@@ -273,11 +270,6 @@ impl StatusTracker {
 
     pub(crate) fn record_backup(&self, time: Option<u64>) {
         *lock(&self.last_backup) = time;
-    }
-
-    /// Asks the timer for an off-site copy, on behalf of an operator who may not start one, or withdraws that request.
-    pub(crate) fn request_off_site_copy(&self, is_wanted: bool) {
-        *lock(&self.copy_requested) = is_wanted.then(Instant::now);
     }
 
     /// Records the state digest. A state that cannot be read has none, so that no backup passes for current.
@@ -398,8 +390,6 @@ impl StatusTracker {
                 .filter(|ahead| ahead.unsigned_abs() > SKEW_SECONDS),
             last_backup: *lock(&self.last_backup),
             fingerprint: self.state_digest(),
-            awaits_off_site_backup: lock(&self.copy_requested)
-                .is_some_and(|asked| asked.elapsed() < COPY_REQUEST_LIFETIME),
             drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrillReport { session, accepted }),
             owed: lock(&self.keys).report(&chain),

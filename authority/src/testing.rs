@@ -228,7 +228,10 @@ impl StateFixture {
             .into(),
         };
         let controller = Arc::new(Controller::new(shared, self.state, None));
-        controller.acquire().phase = AuthorityPhase::Unlocked(UnlockedPhase { key: self.key });
+        let secret =
+            quorum::QuorumSecret::random(&mut getrandom::rand_core::UnwrapErr(getrandom::SysRng));
+        controller.acquire().phase =
+            AuthorityPhase::Unlocked(UnlockedPhase::new(self.key, &secret));
         let setup = IssuerComponents {
             names: self.names.clone(),
             details: AuthorityDetails {

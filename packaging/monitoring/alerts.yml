@@ -191,7 +191,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "An old seal key has not been destroyed yet."
-          remedy: "Fix the off-site backup, or connect the HSM that dta status lists."
+          remedy: "Connect the HSM that dta status lists, or do what it says."
 
       - alert: DtaSplitUnfinished
         expr: dta_split_unfinished_seconds > 7 * 86400

@@ -347,7 +347,6 @@ mod tests {
             must_keep_running: false,
             restored_from: None,
             removed_with_keys: Vec::new(),
-            awaits_off_site_backup: false,
             hsms: Vec::new(),
             audit: AuditLogReport {
                 size: 7,

@@ -14,7 +14,7 @@ unlock() { rm -rf people; cp -a kept people; [ "$1" != old-shares ] || rm -r peo
   dta unlock --yes --share "kept/$1"/*-ann-*.share --holder-key people/holders/ann.holder --passphrase-file kept/passphrase "${E[@]}"; }
 same_keys() { local name; await dta request key --config people/shop.toml || return
   for name in shop mill; do dta request server-share --config people/$name.toml --raw | cmp - kept/$name.server-share || return; done; }
-pending() { { dta status --json "${E[@]}" || true; } | jq -ne --argjson count "$1" 'input | [.set.epoch, (.owed | length)] | debug == [3, $count]'; }
+pending() { { dta status --json "${E[@]}" || true; } | jq -ne --argjson want "$1" 'input | [.set.epoch, (.owed | length)] | debug == $want'; }
 
 # The command ends with 6 where the services must be started.
 restore() { mkdir -p east/var/lib; cp -a kept/east/var/lib/dta-hsm east/var/lib/
@@ -30,9 +30,15 @@ grep -rlF "$OLD" east/etc | xargs sed -i "s|$OLD|$PWD|g; s|$(<kept/destination)|
 check "the D-TA itself starts" serve east hsm authority proxy
 check "a new share unlocks it" unlock new-shares
 check "it has both master keys" same_keys
-check "its old seal key still waits for a copy" pending 1
-copies() { dta backup "${E[@]}" && dta restore "$AWAY/east" --check "${E[@]}" && pending 0; }
-check "the old program copies into the old folder, and that key is destroyed" copies
+check "its old seal key is still there" pending [3,1]
+copies() { dta backup "${E[@]}" && dta restore "$AWAY/east" --check "${E[@]}" && pending [3,1]; }
+check "the old program copies into the old folder, and that key stays" copies
+reshare() { dta reshare "${E[@]}" --yes --last-plan kept/records/east-reshare-3.toml --remove ben --m 1 --share kept/new-shares/*-ann-*.share \
+  --holder-key people/holders/ann.holder --passphrase-file kept/passphrase "$@"; }
+refuses() { ! reshare >refusal 2>&1 && grep -e --forget-earlier-backups refusal && dta reshare "${E[@]}" --cancel && pending [3,1]; }
+check "a reshare does not destroy it unasked" refuses
+forgets() { reshare --forget-earlier-backups && pending [4,0] && ls people/holders/east-4-*.history; }
+check "one that forgets the earlier backups does, and saves the first key history" forgets
 check "the log verifies" dta audit verify "${E[@]}"
 R=kept/records
 check "the records of the first ceremony verify" dta ceremony verify --transcript $R/east-reshare-2/transcript-2.json --plan $R/east-reshare-2.toml \

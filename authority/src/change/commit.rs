@@ -10,8 +10,8 @@ use operator_protocol::approval::VerifiedApprovals;
 use operator_protocol::operator::ChangeDocuments;
 use operator_protocol::records::{RECORDS_DIR, RecordDirectory};
 use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
-use quorum::{ManifestChain, SignedManifest};
-use state::{ManifestSuccession, SealingKey, WrappedHsmSecret};
+use quorum::{KeyHistory, ManifestChain, SignedManifest};
+use state::{ManifestSuccession, WrappedHsmSecret};
 use wire::{Problem, ProblemType};
 
 use super::hsms::OpenHsmChange;
@@ -29,8 +29,10 @@ pub(super) struct SignedChange<K: ChangeKind> {
     /// The text of the plan.
     pub(super) plan: String,
     pub(super) approved: VerifiedApprovals,
-    /// K of the next epoch, if the manifest begins one.
-    pub(super) next_key: Option<SealingKey>,
+    /// The secrets of the next epoch, if the manifest begins one.
+    pub(super) next_phase: Option<UnlockedPhase>,
+    /// The key history that the holders have saved, if the change retires a seal key.
+    pub(super) history: Option<KeyHistory>,
     /// The transcript, which records every step and every participant before the change takes effect.
     pub(super) transcript: K::Transcript,
     /// The claim of the operator whom the transcript names. Earlier releases would refuse a transcript that had it.
@@ -73,9 +75,9 @@ impl Controller {
             manifest: signed_change.manifest,
             wraps: signed_change.wraps,
             key: &controller.phase.ensure_unlocked()?.key,
-            next_key: signed_change.next_key.as_ref(),
+            next_key: signed_change.next_phase.as_ref().map(|next| &next.key),
+            earlier_keys: signed_change.history.as_ref().map(|it| &it.earlier_keys),
             transcript: stored.trim_end(),
-            earlier_keys: None,
         };
 
         tracing::info!("{}: committing", K::NAME);
@@ -88,11 +90,11 @@ impl Controller {
 
         controller.change = None;
         let chain = controller.state.chain().clone();
-        let is_new_epoch = signed_change.next_key.is_some();
-        if let Some(key) = signed_change.next_key {
+        let is_new_epoch = signed_change.next_phase.is_some();
+        if let Some(next) = signed_change.next_phase {
             // The shares that a drill is waiting for no longer open this D-TA.
             self.close_drill(controller, "superseded");
-            controller.phase = AuthorityPhase::Unlocked(UnlockedPhase { key });
+            controller.phase = AuthorityPhase::Unlocked(next);
         }
         self.shared.status.update_manifests(&controller.state);
         self.record_phase(&controller.phase);

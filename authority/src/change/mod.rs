@@ -3,12 +3,12 @@
 //!
 //! Both kinds take the same steps. `approval` checks the plan and its approvals. The kind of change prepares a proposal
 //! and collects the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it.
-//! `retire_seal_keys` destroys the seal keys that are left over, once `off_site_backup` allows it.
+//! `retire_seal_keys` destroys the seal keys that are left over. The holders have saved the key history by
+//! then, so no backup needs them.
 
 mod approval;
 mod commit;
 mod hsms;
-pub(crate) mod off_site_backup;
 pub(crate) mod pending_destruction;
 pub(crate) mod plan_tracker;
 pub(crate) mod records;
@@ -25,7 +25,7 @@ use operator_protocol::role_separation::RoleSeparationError;
 use operator_protocol::session::QuorumSession;
 use operator_protocol::transcript::{CeremonyKind, NodeSignedTranscript, SignableTranscript};
 use quorum::Manifest;
-use state::StateDir;
+use state::{SealError, StateDir};
 use wire::{Problem, ProblemType};
 
 use self::hsms::OpenHsmChange;
@@ -153,6 +153,15 @@ pub(crate) fn conflict(detail: impl ToString, remedy: Option<&str>) -> Problem {
     with_remedy(
         Problem::new(ProblemType::Conflict, detail.to_string()),
         remedy,
+    )
+}
+
+fn history_problem(error: SealError) -> Problem {
+    let remedy = "restore the latest backup, and investigate who changed the state. Or give up the earlier epochs' \
+        backups with `dta reshare --forget-earlier-backups`";
+    conflict(
+        format!("cannot extend the key history: {error}"),
+        Some(remedy),
     )
 }
 

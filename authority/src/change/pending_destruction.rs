@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use audit::{AuditEvent, DestroyedSealKey, LostSealKey};
 use operator_protocol::change::hsms::node_on_hsm;
 use operator_protocol::operator::KeyPendingDestruction;
-use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
+use quorum::{Epoch, HsmKey, Manifest, ManifestChain, Name, SetId, SetKind};
+use state::seal_key_label;
 
 use crate::hsm::other_hsms::ManifestHsm;
 
@@ -33,6 +34,9 @@ pub(crate) struct SealKeyTracker {
     destroyed_unsigned: BTreeMap<SealKeyLocation, String>,
     /// Why the last attempt to destroy keys on an HSM failed, by serial number. Kept only in memory.
     failure_reasons: BTreeMap<String, String>,
+    /// The seal key of the last reshare that was opened. It stands in for the note that a token without data objects
+    /// cannot keep.
+    pub(crate) newest_key: Option<Name>,
 }
 
 impl SealKeyTracker {
@@ -53,6 +57,12 @@ impl SealKeyTracker {
                 self.destroyed.remove(&location);
                 self.destroyed_unsigned.remove(&location);
                 self.declared_gone.remove(&location);
+            }
+            AuditEvent::ReshareOpened { set, .. } => {
+                self.newest_key = Some(seal_key_label(
+                    SetId::from_bytes(set.set.0),
+                    Epoch::new(set.epoch),
+                ));
             }
             // An unlock proves that the current key works, and after a restore the backup names the current key.
             AuditEvent::Unlocked { .. } => self.destroyed_unsigned.clear(),

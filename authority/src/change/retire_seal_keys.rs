@@ -4,7 +4,7 @@
 //! Each token is verified as a [`VerifiedToken`] first, so a machine that does not own it destroys nothing. Every step can be
 //! repeated. The token records the key of an unfinished reshare (see [`state::PendingSealKeyObject`]). A key stays pending
 //! destruction (see [`super::pending_destruction`]) until its destruction is verified and logged. Unreachable HSMs are
-//! retried, and so are keys that [the off-site backup still needs](super::off_site_backup).
+//! retried.
 
 use std::time::Instant;
 
@@ -14,11 +14,17 @@ use quorum::{HsmKey, ManifestChain, Name};
 use state::{SEAL_KEY_PREFIX, StateDir};
 use wire::{Problem, ProblemType};
 
+use super::conflict;
 use super::pending_destruction::SUPERSEDED;
 use crate::controller::{Controller, ControllerState, RETIRE_RETRY_INTERVAL};
 use crate::hsm::other_hsms::{ManifestHsm, OtherHsms};
 use crate::hsm::token::{HsmTokenError, with_remedy};
 use crate::hsm::verified_token::VerifiedToken;
+
+/// Why a key that is [in no history](is_in_no_history) stays.
+pub(super) const KEPT_KEY: &str = "an earlier release has left an old seal key, which the backups from before its last \
+    change need, together with the old shares. Check a later off-site backup with `dta restore --check`, and then run \
+    `dta reshare --forget-earlier-backups`";
 
 /// The result of destroying obsolete keys.
 #[derive(Default)]
@@ -29,6 +35,8 @@ pub(crate) struct KeyRetirementOutcome {
     pub(crate) failures: Vec<Problem>,
     /// The failure on each removed HSM that may still have obsolete keys.
     pub(crate) failures_on_removed: Vec<Problem>,
+    /// Whether an HSM of the manifest keeps a key that is [in no history](is_in_no_history).
+    pub(crate) has_kept_key: bool,
     /// Why a removed HSM has kept its node key after its seal key was destroyed. Nothing tries again.
     pub(crate) node_key_failures: Vec<String>,
 }
@@ -77,7 +85,11 @@ impl Controller {
                         self.retire_on(&token, &member.key, is_rescue, controller, retired)
                     }),
             };
-            self.record_retirement_result(member, &done);
+            let reason = done.as_ref().err().map(Problem::detail);
+            self.record_retirement_result(
+                member,
+                reason.or(retired.has_kept_key.then_some(KEPT_KEY)),
+            );
             retired.failures.extend(done.err());
         }
 
@@ -114,16 +126,15 @@ impl Controller {
             if self.shared.status.is_declared_gone(&member) {
                 continue;
             }
-            self.record_retirement_result(&member, &done);
+            self.record_retirement_result(&member, done.as_ref().err().map(Problem::detail));
             retired.failures_on_removed.extend(done.err());
         }
     }
 
     /// Records for the status why an HSM still has obsolete keys. A new reason also goes to the process log.
-    fn record_retirement_result(&self, member: &ManifestHsm, done: &Result<(), Problem>) {
+    fn record_retirement_result(&self, member: &ManifestHsm, reason: Option<&str>) {
         let hsm = &member.key.hsm;
         let status = &self.shared.status;
-        let reason = done.as_ref().err().map(Problem::detail);
         if status.record_destruction_failure(hsm.as_str(), reason) {
             match reason {
                 Some(reason) => {
@@ -148,18 +159,6 @@ impl Controller {
         retired: &mut KeyRetirementOutcome,
     ) -> Result<(), Problem> {
         let state = &controller.state;
-        let authority = state.chain().authority_id();
-        let mut retire = |label: &Name, reason: &str| -> Result<(), Problem> {
-            token.destroy(label, state)?;
-            self.log(key_destroyed_event(&current.hsm, label, reason))?;
-            tracing::info!(hsm = %current.hsm, key = %label, reason, "destroyed a seal key");
-            retired.destroyed.push(DestroyedKey {
-                hsm: current.hsm.to_string(),
-                key: label.to_string(),
-            });
-            Ok(())
-        };
-
         let advanced = (!is_rescue).then(|| token.advance_anchor(state));
         if let Some(advanced) = advanced.filter(|advanced| !is_seal_key_lost(advanced, controller))
         {
@@ -168,22 +167,42 @@ impl Controller {
             for key in superseded_keys(state.chain(), current) {
                 let is_pending = to_destroy.iter().any(|member| member.key == *key);
                 let exists = token.has_seal_key(&key.key_label)?;
-                if is_pending && exists {
-                    // The note below stays too. It lets a machine that is restored to the old epoch destroy the new key.
-                    self.ensure_retired_keys_unneeded(state)?;
+                if is_pending && exists && is_in_no_history(key, state) {
+                    retired.has_kept_key = true;
+                    continue;
                 }
 
                 // A pending key is gone already after a crash before its entry was signed, or after a restore of the
                 // backup that released it. It must still be logged.
                 if is_pending || exists {
-                    retire(&key.key_label, SUPERSEDED)?;
+                    self.destroy_key(token, &key.key_label, SUPERSEDED, state, retired)?;
                 }
             }
         }
 
-        let pending = match (token.pending_key(authority)?, &controller.newest_key) {
-            (None, Some(label)) if *label != current.key_label && token.has_seal_key(label)? => {
-                Some(label.clone())
+        self.retire_uncommitted(token, state, retired)
+    }
+
+    /// Destroys the key of a reshare that was never committed. With that reshare's request and shares, it would decrypt
+    /// the key history.
+    fn retire_uncommitted(
+        &self,
+        token: &VerifiedToken<'_>,
+        state: &StateDir,
+        retired: &mut KeyRetirementOutcome,
+    ) -> Result<(), Problem> {
+        let authority = state.chain().authority_id();
+        let is_committed = |label: &Name| {
+            let mut keys = (state.chain().manifests().iter()).flat_map(|it| &it.manifest.hsm_keys);
+            keys.any(|key| key.key_label == *label)
+        };
+
+        let pending = match (
+            token.pending_key(authority)?,
+            self.shared.status.newest_key(),
+        ) {
+            (None, Some(label)) if !is_committed(&label) && token.has_seal_key(&label)? => {
+                Some(label)
             }
             (noted, _) => noted,
         };
@@ -194,13 +213,34 @@ impl Controller {
             return Err(HsmTokenError::NoSealKey(label).into());
         }
 
-        // After a committed reshare, the note names the key that is now in force.
-        if label != current.key_label {
-            retire(&label, "uncommitted")?;
+        if !is_committed(&label) {
+            self.destroy_key(token, &label, "uncommitted", state, retired)?;
+        } else if retired.has_kept_key {
+            // The note lets a machine that is restored to the old epoch destroy the new key.
+            return Ok(());
         }
         Ok(token
             .record_pending_key(authority, None)
             .map_err(HsmTokenError::Hsm)?)
+    }
+
+    fn destroy_key(
+        &self,
+        token: &VerifiedToken<'_>,
+        label: &Name,
+        reason: &str,
+        state: &StateDir,
+        retired: &mut KeyRetirementOutcome,
+    ) -> Result<(), Problem> {
+        let hsm = token.serial();
+        token.destroy(label, state)?;
+        self.log(key_destroyed_event(hsm, label, reason))?;
+        tracing::info!(%hsm, key = %label, reason, "destroyed a seal key");
+        retired.destroyed.push(DestroyedKey {
+            hsm: hsm.to_string(),
+            key: label.to_string(),
+        });
+        Ok(())
     }
 
     /// Destroys the keys on an HSM that has left the manifest, along with its node.
@@ -212,9 +252,10 @@ impl Controller {
         retired: &mut KeyRetirementOutcome,
     ) -> Result<(), Problem> {
         let label = &member.key.key_label;
-        if token.has_seal_key(label)? {
-            self.ensure_retired_keys_unneeded(state)?;
+        if is_in_no_history(&member.key, state) && token.has_seal_key(label)? {
+            return Err(conflict(KEPT_KEY, None));
         }
+        self.retire_uncommitted(token, state, retired)?;
         token.destroy(label, state)?;
         self.log(key_destroyed_event(&member.key.hsm, label, "removed"))?;
 
@@ -254,6 +295,17 @@ impl Controller {
         })?;
         Ok(found.verify_ownership(&self.shared.owner, chain)?)
     }
+}
+
+/// Whether a release without key histories has retired this key, so that a backup may still need it. Every later change
+/// that retires a key stores the history.
+fn is_in_no_history(key: &HsmKey, state: &StateDir) -> bool {
+    let epoch = state.chain().current().unlock.epoch();
+    let is_of_this_epoch = (state.chain().manifests().iter())
+        .any(|it| it.manifest.unlock.epoch() == epoch && it.manifest.hsm_keys.contains(key));
+    state
+        .earlier_keys()
+        .is_none_or(|keys| !is_of_this_epoch && keys.since == epoch)
 }
 
 /// Whether the seal key is lost while the authority is unlocked. A reshare can then replace that key.

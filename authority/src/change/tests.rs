@@ -36,10 +36,7 @@ fn a_change_needs_all_approvals_the_current_manifest_and_no_other_open_change() 
 
     rig.sign_hsm_change(Add);
     assert_both_refused("a change of HSMs is already open");
-    rig.perform(OperatorOp::HsmCommit {
-        without_off_site_backup: true,
-    })
-    .unwrap();
+    rig.perform(OperatorOp::HsmCommit {}).unwrap();
     assert_both_refused("`succeeds` in the plan is not the hash of the current manifest");
 }
 

@@ -170,9 +170,7 @@ fn an_unlogged_change_grants_nothing_and_blocks_the_next_one() {
 
     for op in [
         OperatorOp::CustomerSuspend { name: acme() },
-        OperatorOp::ReshareCommit {
-            without_off_site_backup: true,
-        },
+        OperatorOp::ReshareCommit {},
         OperatorOp::SplitGet { name: acme() },
     ] {
         assert_refused(rig.perform(op), "the entry could not be written");

@@ -338,10 +338,7 @@ impl AuthorityRig {
     /// Adds or removes the spare.
     pub(crate) fn change_hsms(&self, change: HsmChangeKind) {
         self.sign_hsm_change(change);
-        self.perform(OperatorOp::HsmCommit {
-            without_off_site_backup: true,
-        })
-        .unwrap();
+        self.perform(OperatorOp::HsmCommit {}).unwrap();
     }
 
     /// The operation that opens a reshare to the same holders.
@@ -396,9 +393,7 @@ impl AuthorityRig {
 
     pub(crate) fn reshare(&self) -> ReshareCommitReply {
         self.sign_reshare();
-        self.perform_ok(OperatorOp::ReshareCommit {
-            without_off_site_backup: true,
-        })
+        self.perform_ok(OperatorOp::ReshareCommit {})
     }
 }
 

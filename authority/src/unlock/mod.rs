@@ -164,6 +164,8 @@ impl Controller {
                 return Err(still_sealed(error.problem(), &reason));
             }
         };
+        let unlock_secret =
+            (unlocking.session.combine()).expect("these shares have opened the lock");
 
         if let Some(unlogged) = controller.recovered {
             for event in
@@ -191,7 +193,7 @@ impl Controller {
         self.shared.checkpointer.store_now();
 
         self.shared.vault.unseal(keyring);
-        controller.phase = AuthorityPhase::Unlocked(UnlockedPhase { key });
+        controller.phase = AuthorityPhase::Unlocked(UnlockedPhase::new(key, &unlock_secret));
         self.record_phase(&controller.phase);
         self.publish_snapshot();
         tracing::info!("unlocked");

@@ -9,7 +9,8 @@
 //! | any | [`AuthorityPhase::Stopping`] | shutdown |
 
 use operator_protocol::operator::AuthorityState;
-use state::SealingKey;
+use quorum::QuorumSecret;
+use state::{MemoryLockedSecret, SealingKey};
 use wire::{Problem, ProblemType};
 
 use super::share_collection::ShareCollectionSession;
@@ -31,6 +32,18 @@ pub(crate) struct SealedPhase;
 /// The vault is open. Changing the registry requires this value.
 pub(crate) struct UnlockedPhase {
     pub(crate) key: SealingKey,
+    /// The holders' combined secret, which endorses the manifest of the next reshare.
+    pub(crate) unlock_secret: MemoryLockedSecret,
+}
+
+impl UnlockedPhase {
+    pub(crate) fn new(key: SealingKey, unlock_secret: &QuorumSecret) -> Self {
+        let (unlock_secret, locked) = MemoryLockedSecret::new(unlock_secret.to_master_secret());
+        if let Err(error) = locked {
+            tracing::warn!(%error, "the unlock secret may be written to swap");
+        }
+        Self { key, unlock_secret }
+    }
 }
 
 impl AuthorityPhase {

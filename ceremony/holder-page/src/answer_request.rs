@@ -19,8 +19,8 @@ use holder::session::{
 use holder::split_consent::VerifiedSplitRequest;
 use holder::{HolderAgreement, RequestToHolder, ReviewLine, SeveralRequestsError, Signable};
 use operator_protocol::armour::ArmourError;
-use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::check_waivable;
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::fingerprint;
 use operator_protocol::plan::{AnyPlan, CeremonyPlan};
 use operator_protocol::session::{SessionPurpose, log_restored_at};
@@ -46,8 +46,7 @@ const SAVE_FIRST_CHECKPOINT_FILE: &str = "Save your checkpoint file beside your 
     instead. Choose the file next time, and the page tells you what has changed.";
 const KEEP_OLD_CHECKPOINT_FILE: &str = "Before you replace your checkpoint file, keep a copy of it for the auditors. \
     It proves how long the lost audit log was.";
-const KEEP_OLD_SHARE: &str =
-    "Keep your old share until a drill of the new shares has passed. Then destroy it.";
+const KEEP_OLD_SHARE: &str = "Keep your old share until a drill of the new shares has passed. Then destroy it, but no .history file.";
 
 /// What a holder has chosen, after the checks that need no key.
 struct SuppliedFiles {
@@ -605,6 +604,10 @@ impl HolderPageTurn {
         })
     }
 
+    pub(crate) fn key_history(&self) -> Result<Option<KeyHistoryFile>, ScreenError> {
+        self.check(|checked| Ok(checked.signable().key_history()))
+    }
+
     pub(crate) fn request(&self) -> &RequestToHolder {
         &self.supplied.request
     }
@@ -613,6 +616,7 @@ impl HolderPageTurn {
     pub(crate) fn answer(
         &self,
         read_back: &[(SetKind, DecryptedShare)],
+        saved_history: Option<&[u8]>,
         now: Timestamp,
     ) -> Result<PageStep, ScreenError> {
         self.check_clock(now)?;
@@ -628,12 +632,14 @@ impl HolderPageTurn {
                 VerifiedHolderRequest::Share(signable) => {
                     self.agreement(signable)?.give_share()?.to_armour()
                 }
-                VerifiedHolderRequest::Reshare(signable) => {
-                    self.agreement(signable)?.answer(read_back)?.to_armour()
-                }
-                VerifiedHolderRequest::Hsms(signable) => {
-                    self.agreement(signable)?.sign_hsm_change()?.to_armour()
-                }
+                VerifiedHolderRequest::Reshare(signable) => self
+                    .agreement(signable)?
+                    .answer(read_back, saved_history)?
+                    .to_armour(),
+                VerifiedHolderRequest::Hsms(signable) => self
+                    .agreement(signable)?
+                    .sign_hsm_change(saved_history)?
+                    .to_armour(),
                 VerifiedHolderRequest::Split(signable) => {
                     self.agreement(signable)?.consent_to_split().to_armour()
                 }

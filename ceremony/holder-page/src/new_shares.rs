@@ -1,7 +1,9 @@
-//! A holder saves the new shares of a reshare. The page signs nothing until it has decrypted each saved copy.
+//! A holder saves the new shares of a reshare, and the key history. The page signs nothing until it has read each saved
+//! file back.
 
 use std::path::Path;
 
+use holder::key_history::KEEP_HISTORY;
 use holder::keys::share_pin::SharePin;
 use holder::keys::sharefile::{
     DecryptedShare, ShareCopyOptions, ShareFileContents, ShareFileLabel,
@@ -12,6 +14,8 @@ use crate::answer_request::HolderPageTurn;
 use crate::file_inputs::{self, share_error};
 use crate::screen::PageStep;
 use crate::{FileDownload, PageScreen, ScreenError, ScreenField, ScreenForm};
+
+const SAVED_HISTORY: &str = "saved history";
 
 /// One copy of a new share.
 #[derive(Clone)]
@@ -29,7 +33,7 @@ struct EncryptedShareCopy {
     file: FileDownload,
 }
 
-/// Goes on to the answer, after the holder has saved whatever new shares the request has for this key.
+/// Goes on to the answer, after the holder has saved whatever the request has for this key.
 pub(crate) fn save_and_answer(
     turn: &HolderPageTurn,
     form: &ScreenForm,
@@ -41,10 +45,12 @@ pub(crate) fn save_and_answer(
         shares.push((share, slots));
     }
 
-    if shares.is_empty() {
-        turn.answer(&[], form.now)
-    } else {
+    if !shares.is_empty() {
         Ok(choose_pins(turn.clone(), shares))
+    } else if turn.key_history()?.is_some() {
+        save(turn.clone(), Vec::new())
+    } else {
+        turn.answer(&[], None, form.now)
     }
 }
 
@@ -80,7 +86,7 @@ fn choose_pins(
                 }
             }
 
-            Ok(save(turn.clone(), copies))
+            save(turn.clone(), copies)
         })
 }
 
@@ -109,8 +115,12 @@ fn encrypt_copy(
     })
 }
 
-fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
-    let mut screen = PageScreen::new("Step 4 of 5: Save your new share")
+fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> Result<PageStep, ScreenError> {
+    let title = match copies.is_empty() {
+        true => "Step 4 of 5: Save the key history",
+        false => "Step 4 of 5: Save your new share",
+    };
+    let mut screen = PageScreen::new(title)
         .with_text("Save each file, and move it to where you will keep it. Then choose it from there, so that the page can check it.")
         .with_progress("Checking the saved files.")
         .without_way_back();
@@ -122,7 +132,20 @@ fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
         screen = screen.with_download(file.clone()).with_field(field);
     }
 
-    screen.on_submit("Check it", move |form| {
+    let history = turn.key_history()?.map(|it| {
+        FileDownload::file("the key history", it.file_name(), it.to_armour().as_bytes())
+            .hint(KEEP_HISTORY)
+    });
+    if let Some(file) = &history {
+        screen = screen
+            .with_download(file.clone())
+            .with_field(ScreenField::file(
+                SAVED_HISTORY,
+                "The saved file of the key history",
+            ));
+    }
+
+    Ok(screen.on_submit("Check it", move |form| {
         let read_back = |EncryptedShareCopy { slot, pin, file }: &EncryptedShareCopy| {
             let path = file_inputs::verify_saved_copy(form, &slot.field("saved"), file)?;
 
@@ -136,8 +159,15 @@ fn save(turn: HolderPageTurn, copies: Vec<EncryptedShareCopy>) -> PageStep {
             .map(read_back)
             .collect::<Result<Vec<_>, ScreenError>>()?;
 
-        turn.answer(&read_back, form.now)
-    })
+        if let Some(file) = &history {
+            file_inputs::verify_saved_copy(form, SAVED_HISTORY, file)?;
+        }
+        turn.answer(
+            &read_back,
+            form.file(SAVED_HISTORY).map(|(_, bytes)| bytes),
+            form.now,
+        )
+    }))
 }
 
 impl ShareCopySlot {

@@ -91,7 +91,9 @@ impl<'a> Respondent<'a> {
                 .map(|share| holder_answer::give_share(self, share, session, request.purpose()))
                 .transpose(),
             RequestToHolder::Reshare(request) => reshare::answer(self, request, new_shares),
-            RequestToHolder::Hsms(_, request) => hsms::answer::sign(self, request).map(Some),
+            RequestToHolder::Hsms(_, request) => {
+                hsms::answer::sign(self, request, new_shares.chosen_directory()).map(Some)
+            }
             RequestToHolder::Split(request) => join_split::answer::sign(self, request).map(Some),
         }
     }

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 
 use base::{Error, ExitKind, Result};
-use cli_support::operator_client::{OperatorSocketArgs, verify_chain};
+use cli_support::operator_client::verify_chain;
 use operator_protocol::change::ManifestChangeRequest;
-use operator_protocol::operator::ChangeCommitReply;
+use operator_protocol::operator::{ChangeCommitReply, DestroyedKey};
 use quorum::{Manifest, ManifestChain};
 
 use super::driver::ChangeCeremony;
-use super::off_site_backup::{CommitClearance, KeyRetirement, OffSiteArgs};
 use super::outputs::{self, create_directory};
 use crate::answers::turn::plan_of;
 
@@ -27,24 +26,35 @@ pub(super) struct VerifiedCommit<Transcript> {
 }
 
 impl<Transcript> VerifiedCommit<Transcript> {
-    /// Takes the change off-site and has the seal keys of `before` destroyed, unless the commit has done the latter.
-    pub(super) fn retire_keys(
-        &self,
-        before: &Manifest,
-        off_site: OffSiteArgs,
-        socket: &OperatorSocketArgs,
-    ) -> KeyRetirement {
+    /// Fails if a seal key of `before` is still on one of the D-TA's own HSMs. A removed HSM may be lost for good.
+    pub(super) fn ensure_keys_destroyed(&self, before: &Manifest) -> Result {
         let after = self.chain.current();
-        if self.reply.awaits_off_site_backup {
-            return off_site.retire_keys(socket, before, after);
+        let is_left = retired_keys(before, after).any(|key| {
+            !self.reply.destroyed.contains(&key)
+                && after.hsm_keys.iter().any(|own| own.hsm.as_str() == key.hsm)
+        });
+        match &self.reply.unfinished {
+            Some(reason) if is_left => Err(Error::new(ExitKind::Hsm, reason.clone())
+                .context("the old seal key is pending destruction")
+                .remedy_is("fix what `dta doctor` reports, and the unlocked authority destroys the key within a minute")),
+            _ => Ok(()),
         }
-        KeyRetirement::new(
-            before,
-            after,
-            self.reply.destroyed.clone(),
-            self.reply.unfinished.clone(),
-        )
     }
+}
+
+/// The seal keys that `before` has and `after` lacks.
+pub(super) fn retired_keys(
+    before: &Manifest,
+    after: &Manifest,
+) -> impl Iterator<Item = DestroyedKey> {
+    let retired = before
+        .hsm_keys
+        .iter()
+        .filter(|key| !after.hsm_keys.contains(key));
+    retired.map(|key| DestroyedKey {
+        hsm: key.hsm.to_string(),
+        key: key.key_label.to_string(),
+    })
 }
 
 impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
@@ -61,13 +71,10 @@ impl<'a, C: ChangeCeremony> ChangeCommitter<'a, C> {
         })
     }
 
-    pub(super) fn commit(
-        &self,
-        clearance: CommitClearance,
-    ) -> Result<VerifiedCommit<C::Transcript>> {
+    pub(super) fn commit(&self) -> Result<VerifiedCommit<C::Transcript>> {
         let unsure = self.change.lost_reply_remedy(self.request, &self.plan);
-        let op = (C::OPERATIONS.commit)(clearance.is_waived);
-        let reply: ChangeCommitReply<_> = self.change.socket().commit(op, unsure)?;
+        let reply: ChangeCommitReply<_> =
+            self.change.socket().commit(C::OPERATIONS.commit, unsure)?;
 
         let chain = verify_chain(reply.papers.chain.clone())?;
         let wanted = &self.request.proposal.proposal.manifest;

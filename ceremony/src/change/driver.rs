@@ -22,7 +22,6 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use wire::ProblemType;
 
-use super::off_site_backup::CommitClearance;
 use super::outputs::{self, ChangeDocumentSet, create_directory};
 use crate::answers::keyboard::HoldersAtKeyboard;
 use crate::answers::{AwaitedHolder, OpenRequest};
@@ -61,10 +60,6 @@ pub(super) trait ChangeCeremony {
     fn notices(plan: &Self::Plan) -> Vec<String>;
     /// The operation that opens the change for this plan, with its valid approvals.
     fn open_op(&self, plan: &Self::Plan, text: &str, minutes: Option<u16>) -> Result<OperatorOp>;
-    /// Clears away what an earlier change has left in this one's way.
-    fn prepare_opening(&self) -> Result {
-        Ok(())
-    }
     /// The holders on the command line. A script that opens the change, which `is_new` says, must name enough of them.
     fn holders_at_keyboard(
         &self,
@@ -84,14 +79,11 @@ pub(super) trait ChangeCeremony {
     /// Shows who has answered, and what is missing.
     fn show(request: &ManifestChangeRequest, progress: &Self::Progress);
 
-    /// Proves the off-site backup, if this change retires a seal key.
-    fn clear_commit(&self) -> Result<CommitClearance>;
     /// Has the authority commit, and writes the documents. `shares` and `key_files` are those of the holders who have
     /// answered in this command.
     fn commit(
         &self,
         open: &ChangeInProgress<Self::Progress>,
-        clearance: CommitClearance,
         shares: &[PathBuf],
         key_files: &[PathBuf],
     ) -> Result;
@@ -111,8 +103,7 @@ pub(super) trait ChangeCeremony {
 /// The operations of the operator socket that differ between the kinds of change.
 pub(super) struct ChangeOperations {
     pub(super) get: OperatorOp,
-    /// Takes `without_off_site_backup`.
-    pub(super) commit: fn(bool) -> OperatorOp,
+    pub(super) commit: OperatorOp,
     pub(super) documents: OperatorOp,
     pub(super) abort: OperatorOp,
 }
@@ -156,9 +147,6 @@ impl ModeArgs {
     pub(super) const WITHOUT_HOLDERS: [&str; 8] = [
         "open", "request", "submit", "show", "commit", "papers", "abort", "hash",
     ];
-    /// The steps that need no off-site backup.
-    pub(super) const WITHOUT_BACKUP: [&str; 6] =
-        ["request", "submit", "show", "papers", "abort", "hash"];
     /// The steps that write no file.
     pub(super) const WITHOUT_FILES: [&str; 5] = ["open", "submit", "show", "abort", "hash"];
 }
@@ -179,7 +167,7 @@ pub(super) fn run<C: ChangeCeremony>(change: &C, mode: &ModeArgs) -> Result {
         show::<C>(&open.request, &open.progress)
     } else if mode.commit {
         let open = require_open(change)?;
-        change.commit(&open, change.clear_commit()?, &[], &[])
+        change.commit(&open, &[], &[])
     } else if mode.papers {
         write_documents(change)
     } else if mode.abort {
@@ -328,7 +316,6 @@ fn warn_about_leftover_keys(aborted: &ChangeAbortReply) {
 
 fn open<C: ChangeCeremony>(change: &C) -> Result {
     let (plan, text) = change.read_plan()?;
-    change.prepare_opening()?;
     let op = change.open_op(&plan, &text, change.minutes())?;
     print_notices(&C::notices(&plan));
 

@@ -61,10 +61,6 @@ pub(super) fn run<C: ChangeCeremony>(change: &C) -> Result {
     print_notices(&C::notices(&plan));
 
     let mut holders = change.holders_at_keyboard(&plan, &chain, is_new)?;
-    if is_new {
-        change.clear_commit()?;
-        change.prepare_opening()?;
-    }
 
     let directory = (!out.exists()).then_some(out);
     create_directory(out)?;
@@ -95,20 +91,9 @@ pub(super) fn run<C: ChangeCeremony>(change: &C) -> Result {
         return leave_open::<C>(&open, &holders.new_shares.files);
     }
 
-    // The holders have done their part, and need not come again.
-    let clearance = change.clear_commit().inspect_err(|_| {
-        let note = format!(
-            "the {} stays open with all its answers. Finish it with `{} --commit --out {}`.",
-            C::NAME,
-            change.command(),
-            base::paths::shell_quote(out)
-        );
-        print_diagnostic("note: ", &note);
-    })?;
-
     // A commit that reports a failure may turn out to be complete at the next start, so every new share stays.
     let shares = &holders.new_shares.files;
-    let committed = change.commit(&open, clearance, shares, &holders.key_files);
+    let committed = change.commit(&open, shares, &holders.key_files);
     committed.inspect_err(|_| {
         if is_committed(change, &open.request) == Some(true) {
             return;

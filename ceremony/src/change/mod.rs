@@ -4,7 +4,6 @@ mod completion;
 pub(crate) mod driver;
 pub mod hsms;
 mod in_person;
-pub mod off_site_backup;
 pub(crate) mod outputs;
 mod progress_display;
 pub mod reshare;

@@ -38,7 +38,7 @@ impl Checklist {
         list.call_quorum(SetKind::Unlock)?;
         list.deal_shares(plan);
         list.after.push(task(
-            "the old shares are destroyed, but only once the new backup is off-site",
+            "the old shares are destroyed, but only once the new ones have passed a drill; every .history file is kept",
         ));
         Ok(list)
     }

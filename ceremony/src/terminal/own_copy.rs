@@ -1,4 +1,4 @@
-//! Saves a holder's new share where that holder's key was read.
+//! Saves a holder's new share and key history where that holder's key was read.
 //!
 //! A ceremony writes new shares into its directory on the D-TA's machine, and may then destroy what opened the old ones.
 //! If the shares were only there, losing that machine would lose the D-TA. So no holder confirms a share before their own
@@ -11,13 +11,16 @@ use base::error::{error_chain, failed};
 use base::files::low_level::parent_directory;
 use base::files::{self, DraftFile, FileError};
 use cli_support::terminal_io::{self, RequiredInput};
+use operator_protocol::armour::MAX_ARMOUR_LEN;
+use operator_protocol::change::KeyHistoryFile;
 
 use super::{HolderTurn, PrompterError, prompts};
+use crate::change::outputs::create_directory;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, MAX_FILE_LEN, ShareFileName};
 
 const FOLDER: RequiredInput = RequiredInput {
-    what: "a folder for the new share",
+    what: "a folder on the holder's own medium",
     remedy: "put the key file on a medium that the holder keeps and that can be written to, and pass it from there. Or \
              let the holder answer elsewhere, with `dta answer FILE --dir DIR`",
 };
@@ -33,27 +36,67 @@ pub(crate) fn save_beside_key(
     saved: &mut Vec<PathBuf>,
 ) -> Result {
     // A throw-away key exists only in memory.
-    let Some(key_file) = key.file() else {
+    if key.file().is_none() {
         return Ok(());
-    };
+    }
 
     for file in files.iter().filter(|file| is_first_copy(file)) {
-        let mut outcome =
-            folder_of(key_file).and_then(|folder| copy_into(&folder, file, key, saved));
-        while let Err(error) = outcome {
-            let error = error.context(format!("the new share of {} is not saved yet", key.name()));
-            if turn != HolderTurn::AtTerminal {
-                return Err(error.remedy_is(FOLDER.remedy));
-            }
-
-            terminal_io::print_error(
-                &error_chain(&error),
-                Some("make your medium writable, or plug in another one that you will keep"),
-            );
-            outcome = copy_into(&ask_for_folder()?, file, key, saved);
-        }
+        save_on_medium(key, "new share", turn, |folder| {
+            copy_into(folder, file, key, saved)
+        })?;
     }
     Ok(())
+}
+
+/// Saves the key history, if there is one, in the folder that the holder has `chosen`, or else like a share. Returns what
+/// the medium gives back. No abort removes the file, because nobody can tell for sure that it is void.
+pub(crate) fn save_history(
+    key: &HolderSecrets,
+    history: Option<KeyHistoryFile>,
+    chosen: Option<&Path>,
+    turn: HolderTurn,
+) -> Result<Option<Vec<u8>>> {
+    let Some(history) = history else {
+        return Ok(None);
+    };
+    let text = history.to_armour();
+
+    let save_in = |folder: &Path| -> Result<Vec<u8>> {
+        let file = folder.join(history.file_name());
+        if files::ensure_absent(&file).is_ok() {
+            DraftFile::for_directory_owner(&file, text.as_bytes())?.create()?;
+        }
+        read_back(&file, text.as_bytes())
+    };
+    match chosen {
+        Some(folder) => create_directory(folder).and_then(|()| save_in(folder)),
+        None => save_on_medium(key, "key history", turn, save_in),
+    }
+    .map(Some)
+}
+
+/// Runs `save` with the folder of the key file, and then with each folder that the holder names, until it succeeds.
+fn save_on_medium<T>(
+    key: &HolderSecrets,
+    what: &str,
+    turn: HolderTurn,
+    mut save: impl FnMut(&Path) -> Result<T>,
+) -> Result<T> {
+    let key_file = key.file().expect("a holder's key was read from a file");
+    let mut outcome = folder_of(key_file).and_then(|folder| save(&folder));
+    while let Err(error) = outcome {
+        let error = error.context(format!("the {what} of {} is not saved yet", key.name()));
+        if turn != HolderTurn::AtTerminal {
+            return Err(error.remedy_is(FOLDER.remedy));
+        }
+
+        terminal_io::print_error(
+            &error_chain(&error),
+            Some("make your medium writable, or plug in another one that you will keep"),
+        );
+        outcome = save(&ask_for_folder()?);
+    }
+    outcome
 }
 
 fn is_first_copy(file: &Path) -> bool {
@@ -105,13 +148,18 @@ fn copy_into(folder: &Path, file: &Path, key: &HolderSecrets, saved: &mut Vec<Pa
         draft()?.replace()?;
     }
 
-    // Read from the medium, not from the page cache.
-    files::drop_page_cache(&copy);
-    match files::read(&copy, MAX_FILE_LEN)? == contents {
-        true => Ok(()),
+    read_back(&copy, &contents).map(drop)
+}
+
+/// Reads a file from the medium, not from the page cache. It must have the `expected` contents.
+fn read_back(file: &Path, expected: &[u8]) -> Result<Vec<u8>> {
+    files::drop_page_cache(file);
+    let contents = files::read(file, MAX_ARMOUR_LEN as u64)?;
+    match *contents == expected {
+        true => Ok(contents.to_vec()),
         false => Err(failed(format!(
             "{} does not read back as it was written",
-            copy.display()
+            file.display()
         ))),
     }
 }

@@ -448,6 +448,9 @@ pub enum AuditEvent {
         /// Whether every holder signed the plan in place of the approvers.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         approvers_overridden: bool,
+        /// The first epoch whose backups the proposed key history restores.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        backups_since: Option<u32>,
         /// The proposed approvers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         powers: Option<Box<LoggedPowers>>,

@@ -3,7 +3,7 @@
 use base::Result;
 use operator_protocol::change::hsms::HsmChangeAnswer;
 use operator_protocol::change::{
-    ManifestChangeRequest, ProposalError, VerifiedProposal, verify_proposal,
+    KeyHistoryFile, ManifestChangeRequest, VerifiedProposal, verify_proposal,
 };
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
@@ -11,12 +11,13 @@ use quorum::{FormatVersion1, ShareHeader, Timestamp};
 
 use crate::keys::HolderSecrets;
 use crate::session::{HolderCheckpointFile, IncomingSession, VerifiedSession, verify_for_signer};
-use crate::{HolderAgreement, ReviewLine, Signable};
+use crate::{HolderAgreement, ReviewLine, Signable, key_history};
 
 /// A change of HSMs that has passed a holder's checks.
 #[derive(Debug)]
 pub struct VerifiedHsmChange<'a> {
     pub verified: VerifiedSession<'a>,
+    request: &'a ManifestChangeRequest,
     proposal: VerifiedProposal<'a, HsmChangePlan>,
 }
 
@@ -42,6 +43,7 @@ impl<'a> VerifiedHsmChange<'a> {
 
         Ok(Self {
             verified,
+            request,
             proposal: verify_proposal(request.unverified_proposal(plan))?,
         })
     }
@@ -50,6 +52,10 @@ impl<'a> VerifiedHsmChange<'a> {
 impl Signable for VerifiedHsmChange<'_> {
     fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
         Some(&self.verified)
+    }
+
+    fn key_history(&self) -> Option<KeyHistoryFile> {
+        KeyHistoryFile::from_request(self.request)
     }
 
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
@@ -65,6 +71,7 @@ impl Signable for VerifiedHsmChange<'_> {
                 "The D-TA's keys on that HSM are then destroyed.",
             ));
         }
+        lines.extend(self.key_history().map(|_| key_history::action_line()));
         lines.push(ReviewLine::text(
             "You sign the new manifest; your share is not sent.",
         ));
@@ -73,8 +80,11 @@ impl Signable for VerifiedHsmChange<'_> {
 }
 
 impl HolderAgreement<'_, VerifiedHsmChange<'_>> {
-    pub fn sign_hsm_change(&self) -> Result<HsmChangeAnswer, ProposalError> {
+    /// `saved_history` is the [key history](Signable::key_history), as it was read from the holder's own medium.
+    pub fn sign_hsm_change(&self, saved_history: Option<&[u8]>) -> Result<HsmChangeAnswer> {
         let change = self.signable();
+        key_history::ensure_saved(change.key_history(), saved_history)?;
+
         Ok(HsmChangeAnswer {
             v: FormatVersion1,
             session: change.verified.session().session,

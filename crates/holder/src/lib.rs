@@ -10,6 +10,7 @@
 //! | [`session`] | the checks of every request, the checkpoint file, and the answer to an unlock or a drill |
 //! | [`reshare`], [`hsm_change`], [`split_consent`] | the further checks of these requests, and their answers |
 //! | [`key_fingerprint`] | the six-word fingerprint that shows who owns a key |
+//! | [`key_history`] | the file that a holder saves before a seal key is destroyed |
 //! | [`plan_approval`] | reads a plan, and approves it |
 //! | [`review_lines`] | the lines that several signable requests have in common |
 //!
@@ -19,6 +20,7 @@
 
 pub mod hsm_change;
 pub mod key_fingerprint;
+pub mod key_history;
 pub mod keys;
 pub mod plan_approval;
 mod request;

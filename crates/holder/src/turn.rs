@@ -3,6 +3,7 @@
 //! Only [`HolderAgreement::ask`] creates an [`HolderAgreement`], and only an [`HolderAgreement`] gives out a holder's signing key. So a "no"
 //! cannot sign anything. Each ceremony keeps the methods that sign its [`Signable`] beside the lines that show it.
 
+use operator_protocol::change::KeyHistoryFile;
 use operator_protocol::holder::HolderPublicKeys;
 
 use crate::ReviewLine;
@@ -16,6 +17,11 @@ pub trait Signable {
 
     /// The session in which an authority asks, if one does.
     fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
+        None
+    }
+
+    /// The key history that the holder must save before they sign.
+    fn key_history(&self) -> Option<KeyHistoryFile> {
         None
     }
 

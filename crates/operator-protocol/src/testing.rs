@@ -69,6 +69,7 @@ impl InMemoryInstance {
             approval: None,
             token: token("one"),
             succeeds: Some(self.chain.current().hash()),
+            forget_backups_before: None,
             follows: None,
             hash: PlanHash(sha256(b"the plan")),
             text: "the plan".to_owned(),

@@ -7,25 +7,19 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use base::Result;
-use base::error::{error_chain, failed, refused};
-use base::paths::shell_quote;
+use base::error::{error_chain, failed};
 use base::time::unix_seconds;
-use ceremony::change::off_site_backup::OffSiteCopier;
-use cli_support::operator_client::{ModifiedInstance, OperatorSocketArgs, modified_instance};
+use cli_support::operator_client::{ModifiedInstance, modified_instance};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
+use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login::{EventFilter, LoginEvent};
 use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
-use operator_protocol::operator::{OperatorOp, StatusReport};
 use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
-use super::{
-    BackupScope, BackupSet, add_set, create, find_instance_with_folder, is_current, off_site,
-    program_flaw,
-};
+use super::{BackupScope, BackupSet, add_set, find_instance_with_folder, off_site};
 use crate::restore::is_restore_using_folder;
 
 /// In seconds. Each backup of a login service copies its whole database, so a busy help desk must not start one a minute.
@@ -54,12 +48,7 @@ pub(super) fn after_command() {
     }
 
     terminal_io::redirect_to_stderr();
-    // The key will be destroyed on the strength of this backup.
-    let scope = match live.has_retired_key {
-        true => BackupScope::Full,
-        false => BackupScope::Incremental,
-    };
-    if let Err(error) = back_up_change(&instance, scope) {
+    if let Err(error) = back_up_change(&instance) {
         print_wrapped(
             "warning: ",
             &format!("the last change is not backed up: {}", error_chain(&error)),
@@ -98,46 +87,7 @@ impl FolderAccess {
     }
 }
 
-/// Takes a D-TA's present state off-site as far as the caller can, before and after a change that retires a seal key.
-/// The authority decides whether that was enough.
-pub fn back_up_off_site(instance: &Instance) -> Result<OffSiteCopier> {
-    let kind = InstanceKind::Dta;
-    let has_program = instance.etc(OFFSITE_BACKUP_COMMAND).exists();
-
-    // Such a program's exit code is good enough for a night's backup, but no key is destroyed on its word.
-    if let Some(flaw) = program_flaw(instance) {
-        let program = shell_quote(&instance.etc(OFFSITE_BACKUP_COMMAND));
-        let remedy = format!(
-            "run `rm {program}`. Then {}",
-            off_site::setup_remedy(instance)
-        );
-        return Err(refused(format!("{program} {flaw}")).remedy_is(remedy));
-    }
-
-    match FolderAccess::of(instance) {
-        FolderAccess::ByTimer(_) if has_program => return Ok(OffSiteCopier::Timer),
-        FolderAccess::Allowed if has_program => drop(create(instance, kind)?),
-        // The operator copies the folder by hand, and finds it ready.
-        FolderAccess::Allowed
-            if off_site::is_set_up(instance, kind) && !is_current(instance, kind) =>
-        {
-            drop(add_set(instance, kind, BackupScope::Full)?)
-        }
-        _ => {}
-    }
-    Ok(OffSiteCopier::ThisCommand)
-}
-
-/// Has the authority destroy the seal keys that were waiting for the copy that has just been recorded.
-pub(super) fn release_seal_keys(instance: &Instance) {
-    let op = OperatorOp::SealKeysRetire {
-        without_off_site_backup: false,
-    };
-    // An authority that is sealed, stopped or busy reads the stamp later, and its status shows what is left.
-    let _ = OperatorSocketArgs::from_path(instance.operator_socket()).call::<StatusReport>(op);
-}
-
-fn back_up_change(instance: &Instance, scope: BackupScope) -> Result {
+fn back_up_change(instance: &Instance) -> Result {
     match FolderAccess::of(instance) {
         FolderAccess::Allowed => {}
         FolderAccess::ByTimer(timer) => {
@@ -156,7 +106,7 @@ fn back_up_change(instance: &Instance, scope: BackupScope) -> Result {
         }
     }
 
-    add_set(instance, InstanceKind::Dta, scope)?;
+    add_set(instance, InstanceKind::Dta, BackupScope::Incremental)?;
 
     let is_copying = off_site::unit(instance)
         .is_some_and(|unit| geteuid().is_root() && start_unit(&unit).is_ok());
@@ -190,15 +140,13 @@ pub fn catch_up(args: &InstanceArgs) -> Result {
         (BackupFreshness::Outdated, InstanceKind::Login) => {
             Some(format!("dta-login-backup@{}.service", instance.name))
         }
-        _ => off_site::unit(&instance).filter(|_| {
-            live.awaits_copy
-                || freshness(BackupStampFile::LastOffsiteCopy) == BackupFreshness::Outdated
-        }),
+        _ => off_site::unit(&instance)
+            .filter(|_| freshness(BackupStampFile::LastOffsiteCopy) == BackupFreshness::Outdated),
     };
 
     // A job that failed every minute could fill a disk. The doctor and the alert call the operator instead.
     match due {
-        Some(unit) if live.awaits_copy || unit_state(&unit) != "failed" => start_unit(&unit),
+        Some(unit) if unit_state(&unit) != "failed" => start_unit(&unit),
         _ => Ok(()),
     }
 }

@@ -27,10 +27,6 @@ pub(crate) struct LiveStateSummary {
     pub(crate) state_digest: Option<Hash>,
     /// A sealed D-TA makes no backup.
     pub(crate) is_sealed: bool,
-    /// An operator who may not start a copy is waiting for one.
-    pub(crate) awaits_copy: bool,
-    /// A seal key is pending destruction.
-    pub(crate) has_retired_key: bool,
 }
 
 impl LiveStateSummary {
@@ -48,8 +44,6 @@ impl LiveStateSummary {
 
         Some(Self {
             state_digest: status.fingerprint,
-            awaits_copy: status.awaits_off_site_backup,
-            has_retired_key: !status.owed.is_empty(),
             is_sealed: status.state != AuthorityState::Unlocked,
         })
     }

@@ -1,7 +1,6 @@
 //! The off-site copy after a change, which reads and writes only what is new since the last copy.
 //!
-//! Each full backup is compared in full, and so is a backup that is copied a second time. No seal key is destroyed on
-//! the word of an incremental copy.
+//! Each full backup is compared in full, and so is a backup that is copied a second time.
 
 use std::path::Path;
 

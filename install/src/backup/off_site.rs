@@ -19,7 +19,7 @@ use super::copy_program::CopyProgram;
 use super::destination::Destination;
 use super::mirror::read_error;
 use super::watchdog::{Progress, STALL_TIMEOUT};
-use super::{BackupScope, BackupSet, catch_up, find_instance_with_folder, restore_prerequisites};
+use super::{BackupScope, BackupSet, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -180,12 +180,7 @@ fn record(instance: &Instance, kind: InstanceKind, stamp: Option<&BackupStamp>) 
     }
 
     let file = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
-    instance.run_as_user(kind.user(), || write_stamp(&file, stamp))?;
-
-    if kind == InstanceKind::Dta {
-        catch_up::release_seal_keys(instance);
-    }
-    Ok(())
+    instance.run_as_user(kind.user(), || write_stamp(&file, stamp))
 }
 
 fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {

@@ -67,8 +67,7 @@ fn authority_topic(kind: AuthorityConditionKind) -> DoctorTopic {
     match kind {
         AuthorityConditionKind::SpareHsmNotReady
         | AuthorityConditionKind::RemovedHsmHasKeys
-        | AuthorityConditionKind::ReshareNeeded
-        | AuthorityConditionKind::SealKeyAwaitsBackup => DoctorTopic::Hsm,
+        | AuthorityConditionKind::ReshareNeeded => DoctorTopic::Hsm,
         AuthorityConditionKind::CheckpointNotStored => DoctorTopic::Kept,
         _ => DoctorTopic::Degraded,
     }

@@ -202,7 +202,7 @@ fn is_state_entry(kind: InstanceKind, path: &Path) -> bool {
     match kind {
         InstanceKind::Dta => {
             STATE_ENTRIES.contains(&name)
-                || [authority::KEY_VERSIONS_FILE, authority::WAIVER_FILE].contains(&name)
+                || [authority::KEY_VERSIONS_FILE, "off-site-waiver"].contains(&name)
                 || restore::is_restore_entry(name)
         }
         InstanceKind::Login => database::is_state_entry(name),

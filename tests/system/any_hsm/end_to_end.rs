@@ -140,7 +140,7 @@ fn reshare(rig: &HsmRig) {
     rig.run(&["ceremony reshare --abort"]).ok();
     assert_eq!(keys(), before);
     rig.run(&[
-        "ceremony reshare plan.toml --out next --without-off-site-backup",
+        "ceremony reshare plan.toml --out next",
         &rig.share("out", "holder-1"),
         &rig.share("out", "holder-2"),
         HOLDERS,

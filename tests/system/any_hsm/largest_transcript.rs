@@ -86,7 +86,7 @@ fn the_largest_initial_ceremony_and_reshare_sign_less_than_the_check_does() {
     let approvals = approvers.approvals(&rig, "approved-next");
     let shares = old.each(|name| rig.share("out", name));
     let everybody = [old.keys(), new.keys(), new_domain.keys()].join(" ");
-    let reshare = "ceremony reshare plan.toml --out next --without-off-site-backup";
+    let reshare = "ceremony reshare plan.toml --out next";
     let fingerprints = fingerprint_flags(&rig.dta.path("plan.toml")).join(" ");
     rig.run(&[reshare, &approvals, &shares, &everybody, &fingerprints])
         .ok();

@@ -171,6 +171,7 @@ pub struct SavedAnswerFiles {
     /// A holder who has never brought a share gets none.
     pub checkpoint_file: Option<PathBuf>,
     pub new_shares: Vec<PathBuf>,
+    pub key_history: Option<PathBuf>,
 }
 
 /// Goes on from "Read, and agree" to the end. New shares get no PIN.
@@ -178,7 +179,10 @@ pub fn agree(page: &mut dyn PageDriver, folder: &Path) -> Result<SavedAnswerFile
     let mut shown = page.submit(&[])?;
     let mut new_shares = Vec::new();
     if shown.title == "Step 4 of 5: Choose a PIN, if you want one" {
-        let copies = save_copies(page.submit(&[])?, page, folder);
+        shown = page.submit(&[])?;
+    }
+    if shown.title.starts_with("Step 4 of 5: Save") {
+        let copies = save_copies(shown, page, folder);
         shown = page.submit(&Vec::from_iter(
             copies
                 .iter()
@@ -191,20 +195,21 @@ pub fn agree(page: &mut dyn PageDriver, folder: &Path) -> Result<SavedAnswerFile
     let has_history = !shown
         .text
         .contains("the first time that you answer with a share");
+    let key_history = new_shares.pop_if(|file| file.extension().is_some_and(|it| it == "history"));
     Ok(SavedAnswerFiles {
+        key_history,
         answer: page.save("your answer", folder),
         checkpoint_file: has_history.then(|| page.save("your checkpoint file", folder)),
         new_shares,
     })
 }
 
-/// Saves each copy of the new shares. Returns it with the label of the field that asks for it again.
+/// Saves each copy of the new shares, and then the key history. Returns it with the label of the field that asks for it again.
 pub fn save_copies(
     shown: ScreenContent,
     page: &mut dyn PageDriver,
     folder: &Path,
 ) -> Vec<(String, PathBuf)> {
-    assert_eq!(shown.title, "Step 4 of 5: Save your new share");
     let save = |label: String| {
         let file = page.save(label.trim_start_matches("The saved file of "), folder);
         (label, file)

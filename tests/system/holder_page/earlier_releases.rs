@@ -189,7 +189,9 @@ fn the_page_of_the_last_release_answers_an_upgraded_authority() {
         plan: Some(east.path("reshare.toml")),
         ..unlock.clone()
     };
-    let mut answered = reshare.answer(old_page).unwrap();
+    // That page could not save the key history.
+    assert_contains(reshare.answer(old_page).unwrap_err().text, "newer page");
+    let mut answered = reshare.answer(&mut NativePageDriver::default()).unwrap();
     with_file(
         &east,
         &["ceremony", "reshare", "--submit"],

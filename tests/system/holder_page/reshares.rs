@@ -77,6 +77,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
     );
     with_file(&dta, &SUBMIT, &taken.answer);
 
+    let history = fs::read(taken.key_history.as_ref().unwrap()).unwrap();
     let domain_shares = ["dora", "dan"].map(|name| {
         let task = AnswerTask {
             key: reshare.domain_key(name),
@@ -90,6 +91,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         );
         let mut answered = task.answer(page).unwrap();
         with_file(&dta, &SUBMIT, &answered.answer);
+        assert_eq!(fs::read(answered.key_history.unwrap()).unwrap(), history);
         answered.new_shares.remove(0)
     });
     commit(&dta);
@@ -153,7 +155,9 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
     assert_marks(choose("123", "123"), SECOND_PIN, "Choose 4 to 48 digits");
     assert_marks(choose(PIN, ""), AGAIN, "The two PINs differ.");
     let shown = choose(PIN, PIN).unwrap();
-    let [(first, plain), (second, with_pin)] = &save_copies(shown, page, &dta.path(""))[..] else {
+    let [(first, plain), (second, with_pin), (third, history)] =
+        &save_copies(shown, page, &dta.path(""))[..]
+    else {
         panic!("the plan asks for two copies");
     };
 
@@ -179,8 +183,19 @@ fn nothing_is_signed_until_each_copy_has_opened_from_where_it_was_saved() {
         );
     }
 
-    page.submit(&[(first, picked(plain)), (second, picked(with_pin))])
-        .unwrap();
+    let mut with_history = |file| {
+        page.submit(&[
+            (first, picked(plain)),
+            (second, picked(with_pin)),
+            (third, picked(file)),
+        ])
+    };
+    assert_marks(
+        with_history(plain),
+        third,
+        "is not the file that this page has just created",
+    );
+    with_history(history).unwrap();
     with_file(&dta, &SUBMIT, &page.save("your answer", &dta.path("")));
     commit(&dta);
 
@@ -356,6 +371,13 @@ fn each_step_of_a_reshare_on_the_page_refuses_what_it_can_already_know() {
     refuses_late(page, &[]);
 
     let shown = page.submit(&[]).unwrap();
-    let (label, saved) = save_copies(shown, page, &dta.path("")).remove(0);
-    refuses_late(page, &[(label.as_str(), picked(saved))]);
+    let saved = save_copies(shown, page, &dta.path(""));
+    refuses_late(
+        page,
+        &Vec::from_iter(
+            saved
+                .iter()
+                .map(|(label, file)| (label.as_str(), picked(file))),
+        ),
+    );
 }

@@ -676,7 +676,9 @@ fn a_handover_is_unfinished_until_the_hsm_has_destroyed_the_temporary_key() {
     );
     assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
 
+    // An unlock does not wait for the next retry.
     is_shut.store(false, Ordering::Relaxed);
+    east.sh("dta lock; dta unlock --share ../home/*.share --holder-key ../home/ann.holder --passphrase-file ../pass").ok();
     assert_output_contains(east.sh(INIT).ok(), "the temporary share is void");
     east.sh(ADD_CUSTOMER).ok();
 }
@@ -701,35 +703,6 @@ fn an_unlock_by_email_neither_replaces_nor_removes_another_file() {
     ))
     .ok();
     assert_eq!(east.sh("cat east-unlock-request.txt").ok(), "mine\n");
-}
-
-#[test]
-fn customers_wait_until_the_temporary_seal_key_is_destroyed() {
-    let world = TestDeployment::new();
-    let (east, init) = begin(&world, "--holder-pub ../home/ann.holder.pub");
-    east.sh(&init).failed(WAITING);
-    take_share(&east, "ann", "").ok();
-
-    // `dta reshare` keeps the old seal key while the off-site copy fails, which this one does after the commit.
-    let program = format!(
-        "#!/bin/sh\ncd {:?}\n{:?} status --root . --json | grep -qF '\"epoch\":1,' || exit 1\n\
-         rm -rf ../copy; cp -r \"$1\" ../copy\n",
-        east.root,
-        dta()
-    );
-    fs::write(east.root.join("etc/dta/east/copy-backup"), program).unwrap();
-    let reshare = east.sh("chmod +x etc/dta/east/copy-backup; dta reshare --root . --yes");
-    assert_output_contains(
-        &reshare.stderr,
-        "the reshare is committed, but not finished",
-    );
-    assert_output_contains(east.sh(ADD_CUSTOMER).failed(6), NOT_YET);
-
-    east.sh("rm etc/dta/east/copy-backup").ok();
-    let finished = east.sh(INIT).ok();
-    assert_output_contains(&finished, "the temporary share is void");
-    assert_output_contains(&finished, "`dta customer accept FILE`");
-    east.sh(ADD_CUSTOMER).ok();
 }
 
 #[test]

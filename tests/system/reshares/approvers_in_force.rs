@@ -89,7 +89,7 @@ fn only_the_approvers_in_force_dismiss_themselves() {
     assert_contains(shown, "This plan does not list your key");
     sh(
         &dta,
-        "dta ceremony reshare next --approval signed --out new --without-off-site-backup --share $SHARE1 --share $SHARE2 $KEY1 $KEY2
+        "dta ceremony reshare next --approval signed --out new --share $SHARE1 --share $SHARE2 $KEY1 $KEY2
          next; open",
     )
     .ok();

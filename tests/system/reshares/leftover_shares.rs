@@ -123,6 +123,17 @@ fn the_holders_media_have_every_new_share_before_it_counts() {
     dta.sh("cmp second/*.share stick/*-3-1-1.share").ok();
     assert_eq!(dta.sh("find stick ! -user 61001").ok(), "");
 
+    // A medium that spoils the key history yields no answer.
+    dta.sh("cp stick/*-3-*.history good; truncate -s 100 stick/*-3-*.history")
+        .ok();
+    let spoilt = answer_in("spoilt");
+    assert_eq!(spoilt.stdout, "");
+    assert_contains(
+        spoilt.failed(1),
+        "the key history of media-holder-1 is not saved yet",
+    );
+    dta.sh("cp good stick/*-3-*.history").ok();
+
     // Another share under that name is never overwritten.
     dta.sh("cp stick/*-2-1-1.share stick/*-3-1-1.share").ok();
     assert_contains(answer_in("third").failed(6), "already exists");

@@ -151,7 +151,7 @@ fn json_drops_no_warning_about_a_plan() {
 
     let people = "--share $SHARE1 --share $SHARE2 $KEY1 $KEY2 $KEY3";
     let done = dta.sh(&format!(
-        "dta ceremony reshare --abort; {reshare} --out new --without-off-site-backup {people}"
+        "dta ceremony reshare --abort; {reshare} --out new {people}"
     ));
     for warning in ["No approvers are named", "warning: only this machine has"] {
         assert!(done.stderr.contains(warning), "{done:?}");

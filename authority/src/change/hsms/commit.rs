@@ -13,7 +13,6 @@ use wire::{Problem, ProblemType};
 
 use super::{OpenHsmChange, current_hsm_change, hsm_problem};
 use crate::change::commit::{CommittedChange, SignedChange};
-use crate::change::off_site_backup::KeyRetention;
 use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::change::{OpenChange, conflict, internal};
 use crate::controller::{Controller, ControllerState, now};
@@ -25,7 +24,6 @@ impl Controller {
     pub(super) fn commit_hsms(
         &self,
         controller: &mut ControllerState,
-        without_off_site_backup: bool,
     ) -> Result<HsmCommitReply, Problem> {
         self.finish_unlogged_change(controller)?;
         if let Some(missing) = current_hsm_change(controller)?
@@ -52,18 +50,12 @@ impl Controller {
             wraps: self.build_next_wraps(controller, hsm_change, &mut steps_taken)?,
             plan: hsm_change.approved_change.text.clone(),
             approved: hsm_change.approved_change.approved.clone(),
-            next_key: None,
+            next_phase: None,
+            history: hsm_change.proposal.proposal.history.clone(),
             transcript: self.hsm_transcript(controller, hsm_change, &steps_taken)?,
             claimed_login_uid: hsm_change.operator.claimed_login_uid,
         };
-        let mut retention = None;
         if !is_addition {
-            let next = signed_change.manifest.manifest.hash();
-            retention = Some(self.admit_key_retirement(
-                &controller.state,
-                next,
-                without_off_site_backup,
-            )?);
             controller.removed_hsm_socket.clone_from(&socket);
         }
 
@@ -104,7 +96,6 @@ impl Controller {
             papers: self.with_verifier_key(controller, documents),
             destroyed: retired.destroyed,
             unfinished,
-            awaits_off_site_backup: retention == Some(KeyRetention::UntilOffSite),
         })
     }
 

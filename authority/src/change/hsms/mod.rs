@@ -15,7 +15,7 @@
 //! such a process, and nothing is wrapped until M holders have signed. Our node's signature on the manifest stays here
 //! until the commit, because the holders' tools take that signature as proof of the commit.
 //!
-//! Removal commits the transaction first. The token's keys are pending destruction until the change is off-site and the
+//! Removal commits the transaction first. The token's keys are pending destruction until the
 //! token is reachable. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens
 //! what it did before, so a reshare should follow if anybody has that HSM.
 
@@ -198,11 +198,7 @@ impl Controller {
                 }
                 Ok(hsm_change.progress().into())
             }
-            OperatorOp::HsmCommit {
-                without_off_site_backup,
-            } => self
-                .commit_hsms(controller, without_off_site_backup)
-                .map(OperatorReplyBody::from),
+            OperatorOp::HsmCommit {} => self.commit_hsms(controller).map(OperatorReplyBody::from),
             OperatorOp::HsmAbort {} => {
                 current_hsm_change(controller)?;
                 let keys_left = self.abort_change(controller, "operator");

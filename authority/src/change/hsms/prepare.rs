@@ -11,15 +11,15 @@ use operator_protocol::change::hsms::{node_name, node_on_hsm, steps};
 use operator_protocol::change::{self, SignedProposal};
 use operator_protocol::plan::{HsmChangeKind, HsmChangePlan};
 use operator_protocol::transcript::TranscriptHsmToken;
-use quorum::{HsmKey, Manifest, Name, NodeKey, NodeKeyAlgorithm, SignaturePurpose};
-use state::{SealContext, seal_key_label};
+use quorum::{HsmKey, KeyHistory, Manifest, Name, NodeKey, NodeKeyAlgorithm, SignaturePurpose};
+use state::{SealContext, history_wraps, seal_key_label};
 use wire::{Problem, ProblemType};
 
 use super::{HsmEndpoint, OpenHsmChange, hsm_problem};
 use crate::change::approval::{ApprovedChange, describe_token};
-use crate::change::conflict;
 use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::change::signatures::{HolderSigningSession, SigningSubject};
+use crate::change::{conflict, history_problem};
 use crate::controller::{Controller, ControllerState, is_root, now};
 use crate::hsm::token::{HsmTokenError, with_remedy};
 use crate::hsm::verified_token::VerifiedToken;
@@ -155,7 +155,7 @@ impl Controller {
             let mut manifest = successor_manifest(current)?;
             manifest.hsm_keys.push(key.clone());
             manifest.node_keys.push(node_key.clone());
-            self.propose(controller, input, (manifest, key.clone(), node_key))
+            self.propose(controller, input, (manifest, key.clone(), node_key), None)
         };
 
         // A key that stays opens and signs nothing, because no manifest lists it. The next attempt destroys it.
@@ -226,7 +226,23 @@ impl Controller {
         let mut manifest = successor_manifest(current)?;
         manifest.hsm_keys.retain(|other| other != key);
         manifest.node_keys.retain(|other| other != node);
-        self.propose(controller, input, (manifest, key.clone(), node.clone()))
+
+        // A backup may have a wrap only for the HSM that leaves, so the holders save the wraps of the others.
+        let unlocked = controller.phase.ensure_unlocked()?;
+        let earlier_keys = unlocked
+            .key
+            .extend_history(controller.state.earlier_keys(), None);
+        let history = KeyHistory {
+            earlier_keys: earlier_keys.map_err(history_problem)?,
+            endorsement: None,
+            wraps: history_wraps(current, controller.state.wraps()),
+        };
+        self.propose(
+            controller,
+            input,
+            (manifest, key.clone(), node.clone()),
+            Some(history),
+        )
     }
 
     /// Builds the request to the holders, signed by the node key.
@@ -235,6 +251,7 @@ impl Controller {
         controller: &ControllerState,
         mut input: HsmChangeInput,
         (manifest, hsm, node): (Manifest, HsmKey, NodeKey),
+        history: Option<KeyHistory>,
     ) -> Result<OpenHsmChange, Problem> {
         let approved_change = &mut input.approved_change;
         let session = self.open_change_session(controller, approved_change)?;
@@ -252,7 +269,7 @@ impl Controller {
 
         let sign = |bytes: &[u8]| self.sign_as_node(bytes);
         let (proposal, node_signature) =
-            SignedProposal::sign(manifest, None, approved_change.plan.hash, &session, sign)?;
+            SignedProposal::sign(manifest, history, approved_change.plan.hash, &session, sign)?;
         Ok(OpenHsmChange {
             approved_change: input.approved_change,
             proposal,

@@ -11,9 +11,7 @@ use crate::testing::TokenFlaw::{self, *};
 use crate::testing::{AuthorityRig, assert_refused, next_week};
 
 fn commit(rig: &AuthorityRig) -> Result<OperatorReplyBody, Problem> {
-    rig.perform(OperatorOp::HsmCommit {
-        without_off_site_backup: true,
-    })
+    rig.perform(OperatorOp::HsmCommit {})
 }
 
 fn declare_gone(rig: &AuthorityRig, serial: &str) -> Result<OperatorReplyBody, Problem> {
@@ -258,24 +256,6 @@ fn a_key_pending_destruction_is_destroyed_or_given_up_only_by_the_owner_and_betw
     rig.assert_refuses(&rig.hsm, &[MissignsCheckpoints], give_up);
     finish().unwrap();
     assert!(rig.spare.token().seal_keys.is_empty());
-}
-
-#[test]
-fn keys_are_retired_on_request_only_while_unlocked_and_between_changes() {
-    let rig = owed_a_key();
-    let retire = || {
-        rig.perform(OperatorOp::SealKeysRetire {
-            without_off_site_backup: true,
-        })
-    };
-
-    rig.with_flaw(&rig.spare, Unplugged, || rig.sign_reshare());
-    assert_refused(retire(), "a reshare is already open");
-
-    rig.with_flaw(&rig.spare, Unplugged, || rig.perform(OperatorOp::Lock {}))
-        .unwrap();
-    assert_refused(retire(), "until the holders unlock the authority");
-    assert_eq!(rig.spare.token().seal_keys.len(), 1);
 }
 
 #[test]

@@ -12,20 +12,19 @@ use quorum::HsmKey;
 use state::{SealContext, SealingKey, WrappedHsmSecret, unwrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::{OpenReshare, current_reshare, refusal};
+use super::{OpenReshare, current_reshare, lock_memory_problem, refusal};
 use crate::change::commit::{CommittedChange, SignedChange};
-use crate::change::off_site_backup::KeyRetention;
 use crate::change::retire_seal_keys::KeyRetirementOutcome;
 use crate::controller::{Controller, ControllerState, RETIRE_RETRY_INTERVAL, now};
-use crate::hsm::token::{k_hsm_problem, with_remedy};
+use crate::hsm::token::k_hsm_problem;
 use crate::hsm::verified_token::VerifiedToken;
+use crate::unlock::phase::UnlockedPhase;
 
 impl Controller {
     /// Switches to the new set. A failure before the transaction changes nothing, and the reshare stays open.
     pub(super) fn commit_reshare(
         &self,
         controller: &mut ControllerState,
-        without_off_site_backup: bool,
     ) -> Result<ReshareCommitReply, Problem> {
         self.finish_unlogged_change(controller)?;
 
@@ -36,21 +35,19 @@ impl Controller {
 
         let finished = open_reshare.protocol.finish(Instant::now());
         let successor = finished.map_err(|error| refusal(&error))?;
+        let next_key = self.derive_next_key(&successor, &open_reshare.wraps, &hsms)?;
         let manifest = successor.chain.manifests().last();
         let signed_change = SignedChange::<OpenReshare> {
             manifest: manifest.expect("a chain has manifests").clone(),
             wraps: open_reshare.wraps.clone(),
             plan: open_reshare.approved_change.text.clone(),
             approved: open_reshare.approved_change.approved.clone(),
-            next_key: Some(self.derive_next_key(&successor, &open_reshare.wraps, &hsms)?),
+            next_phase: Some(UnlockedPhase::new(next_key, &successor.secret)),
+            history: open_reshare.protocol.proposal().proposal.history.clone(),
             transcript: self.reshare_transcript(open_reshare, &successor)?,
             claimed_login_uid: None,
             approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
         };
-
-        let next = signed_change.manifest.manifest.hash();
-        let retention =
-            self.admit_key_retirement(&controller.state, next, without_off_site_backup)?;
 
         let CommittedChange { documents, logged } =
             self.commit_change(controller, signed_change)?;
@@ -76,7 +73,6 @@ impl Controller {
             papers: documents,
             destroyed: retired.destroyed,
             unfinished,
-            awaits_off_site_backup: retention == KeyRetention::UntilOffSite,
         })
     }
 
@@ -128,10 +124,7 @@ impl Controller {
         // Every HSM's `k_hsm` matches the same check value, so they are all equal.
         let k_hsm = opened.first().expect("a manifest names an HSM");
         let k_quorum = successor.secret.k_quorum(&context.set_id);
-        SealingKey::derive(k_hsm, &k_quorum, context).map_err(|error| {
-            let problem = Problem::new(ProblemType::Internal, error.to_string());
-            with_remedy(problem, Some(error.remedy()))
-        })
+        SealingKey::derive(k_hsm, &k_quorum, context).map_err(lock_memory_problem)
     }
 
     fn retire_old_epoch(&self, controller: &mut ControllerState) -> KeyRetirementOutcome {

@@ -6,11 +6,11 @@
 //! |---|---|
 //! | the label of the new seal key is noted on the token | old epoch; the note is cleared at the next start |
 //! | the new seal key is made | old epoch; the next start destroys it |
+//! | the new holders save the key history with their shares | the same |
 //! | the transaction in `state.db` | **new epoch** |
 //! | the entry `reshared` | new epoch |
 //! | the anchor object on the token | new epoch, and an older disk is refused |
-//! | the operator's command takes a backup off-site | the same; until then the old epoch can be restored, by a decision |
-//! | the old seal key is destroyed and its entry logged | the same; nothing from the old epoch can be opened |
+//! | the old seal key is destroyed and its entry logged | the same; the old shares open nothing |
 //! | the note is cleared | done |
 
 mod commit;
@@ -36,7 +36,7 @@ use operator_protocol::share_confirmation::SetConfirmation;
 use operator_protocol::steps::CeremonyStep;
 use operator_protocol::transcript::{CeremonyKind, TranscriptHsmToken};
 use quorum::{Holder, Manifest, ManifestSignature, SetKind};
-use state::{StateDir, WrappedHsmSecret};
+use state::{LockMemoryError, StateDir, WrappedHsmSecret};
 use wire::{Problem, ProblemType};
 
 use super::approval::ApprovedChange;
@@ -159,11 +159,9 @@ impl Controller {
             OperatorOp::ReshareWaive { waiver } => {
                 self.waive(controller, &waiver).map(OperatorReplyBody::from)
             }
-            OperatorOp::ReshareCommit {
-                without_off_site_backup,
-            } => self
-                .commit_reshare(controller, without_off_site_backup)
-                .map(OperatorReplyBody::from),
+            OperatorOp::ReshareCommit {} => {
+                self.commit_reshare(controller).map(OperatorReplyBody::from)
+            }
             OperatorOp::ReshareAbort {} => {
                 current_reshare(controller)?;
                 self.abort_change(controller, "operator");
@@ -353,6 +351,11 @@ fn refusal(error: &ReshareError) -> Problem {
     }
 }
 
+fn lock_memory_problem(error: LockMemoryError) -> Problem {
+    let problem = Problem::new(ProblemType::Internal, error.to_string());
+    with_remedy(problem, Some(error.remedy()))
+}
+
 fn opened_event(open_reshare: &OpenReshare, operator: OperatorIdentity) -> AuditEvent {
     let proposal = &open_reshare.protocol.proposal().proposal;
     AuditEvent::ReshareOpened {
@@ -362,6 +365,7 @@ fn opened_event(open_reshare: &OpenReshare, operator: OperatorIdentity) -> Audit
         set: audit_set(&proposal.manifest.unlock),
         operator,
         approvers_overridden: open_reshare.approved_change.approvers_overridden,
+        backups_since: (proposal.history.as_ref()).map(|it| it.earlier_keys.since.number()),
         powers: Some(Box::new(LoggedPowers {
             approvers: Some(logged_approvers(&open_reshare.approved_change.plan)),
             ..LoggedPowers::default()

@@ -1,4 +1,4 @@
-//! Starts a reshare: deals a new set, and makes a seal key for it.
+//! Starts a reshare: deals a new set, makes a seal key for it, and extends the key history.
 
 use audit::OperatorIdentity;
 use getrandom::SysRng;
@@ -8,13 +8,14 @@ use operator_protocol::change;
 use operator_protocol::change::reshare::{ReshareDealing, UnpinnedManifestFields, steps};
 use operator_protocol::operator::ReshareReply;
 use operator_protocol::plan::CeremonyPlan;
-use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
-use state::{HsmSecret, SealContext, seal_key_label};
+use quorum::{AuthorityId, Endorsement, HsmKey, KeyHistory, ManifestChain, Name};
+use state::{HsmSecret, SealContext, SealingKey, history_wraps, seal_key_label};
 use wire::{Problem, ProblemType};
 
-use super::{OpenReshare, UnloggedEvents, opened_event, refusal};
+use super::{OpenReshare, UnloggedEvents, lock_memory_problem, opened_event, refusal};
 use crate::change::approval::{ApprovedChange, describe_token};
-use crate::change::{OpenChange, internal};
+use crate::change::retire_seal_keys::KEPT_KEY;
+use crate::change::{OpenChange, conflict, history_problem, internal};
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::other_hsms::ManifestHsm;
 use crate::hsm::token::HsmTokenError;
@@ -28,13 +29,22 @@ impl Controller {
         operator: OperatorIdentity,
     ) -> Result<ReshareReply, Problem> {
         // Clean up any earlier reshare first, because the token's note can name only one pending key.
-        if let Some(problem) = self.retire_keys(controller).failures.pop() {
+        let mut retired = self.retire_keys(controller);
+        if let Some(problem) = retired.failures.pop() {
             return Err(problem);
+        }
+
+        // The commit would destroy that key, and no history has its epoch.
+        if retired.has_kept_key && approved_change.plan.forget_backups_before.is_none() {
+            return Err(conflict(KEPT_KEY, None));
         }
 
         let opened = self.prepare_reshare(controller, approved_change);
         let opened = opened.and_then(|open_reshare| {
             self.log(opened_event(&open_reshare, operator))?;
+
+            // With the request, the new seal key decrypts everything. After a crash, this entry leads to that key.
+            self.shared.checkpointer.ensure_log_signed()?;
             Ok(open_reshare)
         });
 
@@ -56,7 +66,7 @@ impl Controller {
     /// Deals the set, generates a seal key on each HSM, and writes the manifest.
     fn prepare_reshare(
         &self,
-        controller: &mut ControllerState,
+        controller: &ControllerState,
         mut approved_change: ApprovedChange<CeremonyPlan>,
     ) -> Result<OpenReshare, Problem> {
         let chain = controller.state.chain();
@@ -97,7 +107,8 @@ impl Controller {
         };
         let session = self.open_change_session(controller, &approved_change)?;
 
-        let label = controller.newest_key.insert(seal_key_label(set_id, epoch));
+        let label = &seal_key_label(set_id, epoch);
+        self.shared.status.record_newest_key(label);
 
         // Otherwise this reshare's own key would look like a sign that another machine has taken the token.
         self.shared.owner.ignore_seal_key(label.as_str());
@@ -117,15 +128,41 @@ impl Controller {
         let wrap = |(key, (_, token)): (&HsmKey, &(HsmKey, VerifiedToken<'_>))| {
             token.wrap(key, &context, &k_hsm).map_err(hsm)
         };
-        let wraps = keys.iter().zip(&hsms).map(wrap).collect::<Result<_, _>>()?;
+        let wraps: Vec<_> = keys.iter().zip(&hsms).map(wrap).collect::<Result<_, _>>()?;
         approved_change.record_step(steps::k_hsm())?;
 
-        let facts = UnpinnedManifestFields {
+        let manifest = dealing.complete_manifest(UnpinnedManifestFields {
             hsm_keys: keys,
             check_value: k_hsm.check_value(&set_id, epoch),
             created: now()?,
+        });
+
+        // All of this comes from memory, so it works even if the old seal key is lost.
+        let unlocked = controller.phase.ensure_unlocked()?;
+        let next_key = SealingKey::derive(&k_hsm, &dealing.k_quorum(), context)
+            .map_err(lock_memory_problem)?;
+        let stored = controller
+            .state
+            .earlier_keys()
+            .filter(|_| plan.forget_backups_before.is_none());
+        let endorsement =
+            Endorsement::sign(&unlocked.unlock_secret.to_secret(), &manifest).map_err(internal)?;
+        let history = KeyHistory {
+            earlier_keys: unlocked
+                .key
+                .extend_history(stored, Some(&next_key))
+                .map_err(history_problem)?,
+            endorsement: Some(
+                k_hsm
+                    .seal_endorsement(&manifest, &endorsement)
+                    .map_err(internal)?,
+            ),
+            wraps: history_wraps(&manifest, &wraps),
         };
-        let reshare = dealing.propose(facts, session, |bytes| self.sign_as_node(bytes))?;
+
+        let reshare = dealing.propose(manifest, Some(history), session, |bytes| {
+            self.sign_as_node(bytes)
+        })?;
         let next = reshare.manifest().hash();
         let current = chain.current().hash();
         approved_change.record_step(change::steps::manifest(next, current))?;

@@ -14,11 +14,7 @@ fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
         rig.assert_refuses(&rig.hsm, &TokenFlaw::NOT_OURS, step);
         rig.assert_refuses(&rig.spare, &[Unplugged, NewerAnchor, ForkedLog], step);
     };
-    let commit = || {
-        rig.perform(OperatorOp::ReshareCommit {
-            without_off_site_backup: true,
-        })
-    };
+    let commit = || rig.perform(OperatorOp::ReshareCommit {});
 
     let stranger = rig.with_flaw(&rig.hsm, OtherSerial, || rig.hsm.token_choice());
     assert_refused(
@@ -28,39 +24,11 @@ fn a_reshare_opens_and_commits_only_while_this_machine_owns_every_hsm() {
     assert_guarded(rig.open_reshare_op(&rig.hsm.token_choice()));
 
     rig.sign_reshare();
-    assert_guarded(OperatorOp::ReshareCommit {
-        without_off_site_backup: true,
-    });
+    assert_guarded(OperatorOp::ReshareCommit {});
     for hsm in [&rig.hsm, &rig.spare] {
         rig.assert_refuses(hsm, &[OtherSealKey], commit);
     }
     commit().unwrap();
-}
-
-#[test]
-fn a_real_d_ta_without_an_off_site_backup_retires_a_key_only_under_a_waiver() {
-    let rig = AuthorityRig::with_spare();
-    let without_off_site_backup = false;
-    let assert_no_commit = |op| assert_refused(rig.perform(op), "has no off-site backup");
-
-    rig.sign_reshare();
-    assert_no_commit(OperatorOp::ReshareCommit {
-        without_off_site_backup,
-    });
-    assert_no_commit(OperatorOp::OffSiteCheck { max_age: None });
-    assert!(
-        rig.controller()
-            .shared
-            .status
-            .report()
-            .awaits_off_site_backup
-    );
-    rig.perform(OperatorOp::ReshareAbort {}).unwrap();
-
-    rig.sign_hsm_change(operator_protocol::plan::HsmChangeKind::Remove);
-    assert_no_commit(OperatorOp::HsmCommit {
-        without_off_site_backup,
-    });
 }
 
 #[test]
@@ -72,9 +40,7 @@ fn an_open_reshare_keeps_its_seal_key_until_it_expires_or_is_locked() {
             .protocol
             .expire(next_week());
         assert_refused(
-            rig.perform(OperatorOp::ReshareCommit {
-                without_off_site_backup: true,
-            }),
+            rig.perform(OperatorOp::ReshareCommit {}),
             "no reshare is open",
         );
     };
@@ -120,6 +86,35 @@ fn a_tokens_note_of_a_pending_key_destroys_only_an_unused_seal_key() {
 }
 
 #[test]
+fn a_killed_reshares_seal_key_is_destroyed_without_a_note_on_the_token() {
+    let mut rig = AuthorityRig::unlocked();
+    rig.sign_reshare();
+    rig.kill();
+    let note = PendingSealKeyObject::label(&rig.genesis.authority_id());
+    rig.hsm.token().data.remove(&note).unwrap();
+
+    let restarted = rig.start().unwrap();
+    let controller = &restarted.controller;
+    controller.shared.owner.allow_writes();
+    controller.retire_keys(&mut controller.acquire());
+    assert_eq!(rig.hsm.token().seal_keys.len(), 1);
+}
+
+#[test]
+fn a_spare_that_missed_an_abort_loses_that_seal_key_at_its_removal() {
+    let rig = AuthorityRig::with_spare();
+    rig.sign_reshare();
+    rig.with_flaw(&rig.spare, Unplugged, || {
+        rig.perform(OperatorOp::ReshareAbort {})
+    })
+    .unwrap();
+    assert_eq!(rig.spare.token().seal_keys.len(), 2);
+
+    rig.change_hsms(operator_protocol::plan::HsmChangeKind::Remove);
+    assert!(rig.spare.token().seal_keys.is_empty());
+}
+
+#[test]
 fn an_old_seal_key_stays_while_a_new_one_is_lost() {
     let rig = AuthorityRig::with_spare();
     let retire = || {
@@ -139,29 +134,11 @@ fn an_old_seal_key_stays_while_a_new_one_is_lost() {
 }
 
 #[test]
-fn a_request_to_retire_keys_fails_if_the_destruction_cannot_be_signed() {
-    let rig = AuthorityRig::with_spare();
-    rig.spare.token().keeps_keys = true;
-    rig.reshare();
-    rig.spare.token().keeps_keys = false;
-
-    let retired = rig.with_flaw(&rig.hsm, MissignsCheckpoints, || {
-        rig.perform(OperatorOp::SealKeysRetire {
-            without_off_site_backup: true,
-        })
-    });
-    assert_refused(retired, "no checkpoint covers the audit log");
-}
-
-#[test]
 fn an_old_seal_key_stays_until_the_reshare_is_logged() {
     let rig = AuthorityRig::unlocked();
     rig.sign_reshare();
     rig.close_log();
 
-    rig.perform(OperatorOp::ReshareCommit {
-        without_off_site_backup: true,
-    })
-    .unwrap();
+    rig.perform(OperatorOp::ReshareCommit {}).unwrap();
     assert_eq!(rig.hsm.token().seal_keys.len(), 2);
 }

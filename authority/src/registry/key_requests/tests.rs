@@ -171,9 +171,7 @@ fn a_key_request_is_approved_only_by_the_approvers_of_the_last_ceremony() {
 
     let plan = rig.sign_reshare();
     let mut transcript = rig
-        .perform_ok::<ReshareCommitReply>(OperatorOp::ReshareCommit {
-            without_off_site_backup: true,
-        })
+        .perform_ok::<ReshareCommitReply>(OperatorOp::ReshareCommit {})
         .papers
         .transcript;
     let checked = plan::parse_plan(&plan).unwrap();

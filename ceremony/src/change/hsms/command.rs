@@ -22,7 +22,6 @@ use super::{HsmChangeDocuments, verify_hsm_change};
 use crate::answers::keyboard::HoldersAtKeyboard;
 use crate::answers::{AwaitedHolder, has_answered};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
-use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
 use crate::change::outputs::ChangeDocumentSet;
 use crate::change::progress_display::{header, roster};
 use crate::cli::hsm_check;
@@ -79,8 +78,8 @@ pub struct HsmAddArgs {
 
 /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
 ///
-/// It works like `dta hsm add`. You cannot remove the HSM that is in use. The removal needs a working off-site
-/// backup, and destroys the keys once the new backup is there.
+/// It works like `dta hsm add`. You cannot remove the HSM that is in use. Each holder who signs saves the key
+/// history, with which another HSM restores the earlier backups.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples, everybody at one terminal:\n  dta hsm remove less.toml --hsm-socket \
@@ -91,8 +90,7 @@ pub struct HsmAddArgs {
  To destroy the keys left on an HSM that was unreachable:\n  dta hsm remove --finish --hsm-socket \
  /run/dta/hsm2.sock\n\
  \n\
- `dta hsm plan --remove SERIAL` writes the plan.",
-    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP).conflicts_with("open"))
+ `dta hsm plan --remove SERIAL` writes the plan."
 )]
 pub struct HsmRemoveArgs {
     #[command(flatten)]
@@ -101,8 +99,6 @@ pub struct HsmRemoveArgs {
     /// online.
     #[arg(long, conflicts_with_all = ["ModeArgs", "plan", "minutes", "out", "approvals", "holder_keys", "passphrase_files"])]
     finish: bool,
-    #[command(flatten)]
-    off_site: OffSiteArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -142,24 +138,15 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Check(args) => hsm_check::run(&args),
         HsmCommand::List(args) => list(&args),
         HsmCommand::Plan(args) => super::plan::run(&args),
-        HsmCommand::Add(args) => {
-            run_change(&args.change, HsmChangeKind::Add, OffSiteArgs::default())
-        }
-        HsmCommand::Remove(args) if args.finish => finish(&args.change, args.off_site),
-        HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove, args.off_site),
+        HsmCommand::Add(args) => run_change(&args.change, HsmChangeKind::Add),
+        HsmCommand::Remove(args) if args.finish => finish(&args.change),
+        HsmCommand::Remove(args) => run_change(&args.change, HsmChangeKind::Remove),
         HsmCommand::Gone(args) => super::declare_gone::run(&args),
     }
 }
 
-fn run_change(args: &HsmChangeArgs, change: HsmChangeKind, off_site: OffSiteArgs) -> Result {
-    driver::run(
-        &HsmChangeCeremony {
-            args,
-            change,
-            off_site,
-        },
-        &args.mode,
-    )
+fn run_change(args: &HsmChangeArgs, change: HsmChangeKind) -> Result {
+    driver::run(&HsmChangeCeremony { args, change }, &args.mode)
 }
 
 /// The reviewed plan of this change, and its text.
@@ -209,7 +196,6 @@ fn list(args: &HsmListArgs) -> Result {
 pub(super) struct HsmChangeCeremony<'a> {
     pub(super) args: &'a HsmChangeArgs,
     pub(super) change: HsmChangeKind,
-    pub(super) off_site: OffSiteArgs,
 }
 
 impl ChangeCeremony for HsmChangeCeremony<'_> {
@@ -224,9 +210,7 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Hsms;
     const OPERATIONS: ChangeOperations = ChangeOperations {
         get: OperatorOp::HsmGet {},
-        commit: |without_off_site_backup| OperatorOp::HsmCommit {
-            without_off_site_backup,
-        },
+        commit: OperatorOp::HsmCommit {},
         documents: OperatorOp::HsmPapers {},
         abort: OperatorOp::HsmAbort {},
     };
@@ -340,21 +324,13 @@ impl ChangeCeremony for HsmChangeCeremony<'_> {
         print_progress(request, progress);
     }
 
-    fn clear_commit(&self) -> Result<CommitClearance> {
-        match self.change {
-            HsmChangeKind::Add => Ok(CommitClearance::NO_KEY_RETIRED),
-            HsmChangeKind::Remove => self.off_site.clear_commit(self.socket()),
-        }
-    }
-
     fn commit(
         &self,
         open: &ChangeInProgress<HsmChangeProgress>,
-        clearance: CommitClearance,
         _: &[PathBuf],
         key_files: &[PathBuf],
     ) -> Result {
-        commit(self, &open.request, clearance, key_files)
+        commit(self, &open.request, key_files)
     }
 
     fn lost_reply_remedy(&self, _: &ManifestChangeRequest, plan: &HsmChangePlan) -> String {

@@ -12,7 +12,6 @@ use serde_json::json;
 
 use super::command::{HsmChangeArgs, HsmChangeCeremony};
 use crate::change::completion::ChangeCommitter;
-use crate::change::off_site_backup::{CommitClearance, OffSiteArgs, copy_record_of_destruction};
 use crate::change::outputs::{print_destroyed, update_holder_checkpoints};
 use crate::cli::backup::print_backup_reminder;
 use crate::terminal::screens;
@@ -24,22 +23,12 @@ const UNDONE_BY_RESTORE: &str = "restoring an earlier backup would undo this cha
 pub(super) fn commit(
     change: &HsmChangeCeremony<'_>,
     request: &ManifestChangeRequest,
-    clearance: CommitClearance,
     keys: &[PathBuf],
 ) -> Result {
     let committer = ChangeCommitter::prepare(change, request)?;
-    let done = committer.commit(clearance)?;
+    let done = committer.commit()?;
     update_holder_checkpoints(keys, &done.chain)?;
     let files = committer.write(&done)?;
-
-    let retirement = done.retire_keys(
-        request.chain.current(),
-        change.off_site,
-        &change.args.socket,
-    );
-    if done.reply.awaits_off_site_backup && !retirement.destroyed.is_empty() {
-        copy_record_of_destruction(&change.args.socket);
-    }
 
     let hash = done.chain.current().hash();
     let transcript = &done.reply.papers.transcript;
@@ -47,18 +36,18 @@ pub(super) fn commit(
         print_json(&json!({
             "manifest_hash": hash,
             "transcript_hash": transcript.hash(),
-            "destroyed": retirement.destroyed,
-            "unfinished": retirement.unfinished,
+            "destroyed": done.reply.destroyed,
+            "unfinished": done.reply.unfinished,
             "files": files,
         }))?;
         print_backup_reminder(UNDONE_BY_RESTORE);
     } else {
-        print_destroyed(&retirement.destroyed);
+        print_destroyed(&done.reply.destroyed);
         println!("Files:");
         for path in files {
             println!("  {}", path.display());
         }
-        if let Some(why) = &retirement.unfinished {
+        if let Some(why) = &done.reply.unfinished {
             print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
         }
 
@@ -72,10 +61,7 @@ pub(super) fn commit(
     if change.change == HsmChangeKind::Remove {
         warn_reshare_needed();
     }
-    match retirement.failure {
-        None => Ok(()),
-        Some(error) => Err(error.context("the change is committed, but not finished")),
-    }
+    Ok(())
 }
 
 /// Warns that a removal must end with a reshare, even if the HSM's keys are destroyed: nothing can detect a copy of an
@@ -85,14 +71,13 @@ pub(super) fn warn_reshare_needed() {
         "warning: ",
         "Whoever has a removed HSM's keys, or a copy of that HSM, can request the holders' shares and decrypt an \
          earlier backup with them. Reshare now with `dta reshare`, unless you have done so since the \
-         removal. Then destroy the old shares.",
+         removal. Once the new shares have passed a drill, destroy the old ones. If the HSM was stolen, then \
+         reshare again with --forget-earlier-backups.",
     );
 }
 
 /// `--finish`: destroys the keys left on removed HSMs.
-pub(super) fn finish(args: &HsmChangeArgs, off_site: OffSiteArgs) -> Result {
-    off_site.release_kept_keys(&args.socket)?;
-
+pub(super) fn finish(args: &HsmChangeArgs) -> Result {
     let socket = args.hsm_socket.as_ref();
     let finished: HsmFinishReply = args.socket.call(OperatorOp::HsmFinish {
         socket: socket.map(|socket| socket.display().to_string()),
@@ -114,5 +99,5 @@ pub(super) fn finish(args: &HsmChangeArgs, off_site: OffSiteArgs) -> Result {
     }
 
     Err(Error::new(ExitKind::Hsm, finished.left.join("; "))
-        .remedy_is("if the key waits for the off-site backup, run `dta backup`. Otherwise bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
+        .remedy_is("bring the HSM online and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

@@ -3,11 +3,13 @@
 //!
 //! A new holder whose key needs an age plugin answers twice: first with a one-time key, then like everybody else.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::Result;
 use cli_support::terminal_io::print_wrapped;
+use holder::Signable;
 use holder::key_fingerprint::ClaimedKeyOwner;
+use holder::key_history::KEEP_HISTORY;
 use holder::reshare::{ProposedReshare, verify_reshare_session};
 use operator_protocol::change::ManifestChangeRequest;
 use serde_json::json;
@@ -17,7 +19,7 @@ use super::new_share::{choose_pins, take_shares};
 use super::review_proposal;
 use crate::answers::turn::{Answer, Respondent, plan_of};
 use crate::cli::share_copy_args::ShareCopySettings;
-use crate::terminal::{HolderTurn, screens};
+use crate::terminal::{HolderTurn, own_copy, screens};
 use crate::unlock::holder_answer;
 
 /// How the holders of one command take their new shares, and which files they have got so far.
@@ -35,6 +37,12 @@ pub(crate) struct NewShareOptions<'a> {
     pub(crate) files: Vec<PathBuf>,
     /// The files on the holders' own media.
     pub(crate) own_copies: Vec<PathBuf>,
+}
+
+impl NewShareOptions<'_> {
+    pub(crate) fn chosen_directory(&self) -> Option<&Path> {
+        self.is_holders_choice.then_some(&self.directory)
+    }
 }
 
 /// `None` if the holder has nothing to sign.
@@ -87,7 +95,15 @@ pub(crate) fn answer(
     let earlier_files = options.files.len();
     let earlier_copies = options.own_copies.len();
     // The holder confirms the copies as they were read back, so a bad medium shows before the commit.
-    let mut answer = agreed.answer(&take_shares(holder, &agreed, options)?)?;
+    let shares = take_shares(holder, &agreed, options)?;
+    // The holder may just have named another medium for the share.
+    let beside_share = options
+        .own_copies
+        .get(earlier_copies)
+        .and_then(|copy| copy.parent());
+    let folder = options.chosen_directory().or(beside_share);
+    let history = own_copy::save_history(key, part.key_history(), folder, holder.turn)?;
+    let mut answer = agreed.answer(&shares, history.as_deref())?;
     answer.one_time_key = one_time_key;
     let files = &options.files[earlier_files..];
 
@@ -104,6 +120,8 @@ pub(crate) fn answer(
             file.display()
         )
     }));
+    advice.extend(history.map(|_| KEEP_HISTORY.to_owned()));
+
     // The holder leaves before the commit, so an old share may remain the valid one.
     let in_force = request.chain.current();
     let dealt = proposed.reviewed.newly_dealt_sets();

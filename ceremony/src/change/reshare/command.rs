@@ -23,7 +23,6 @@ use crate::answers::AwaitedHolder;
 use crate::answers::keyboard::HoldersAtKeyboard;
 use crate::change::completion::{ChangeCommitter, VerifiedCommit};
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, ChangeOperations, ModeArgs};
-use crate::change::off_site_backup::{CommitClearance, OffSiteArgs};
 use crate::change::outputs::{ChangeDocumentSet, update_holder_checkpoints};
 use crate::cli::parse_name_and_fingerprint;
 use crate::cli::plan_file::{PlanFile, read_approvals};
@@ -37,8 +36,8 @@ use crate::keys::{check_plugins, paper};
 ///
 /// The customers' secrets stay the same, but everything that protects them is replaced. M current holders sign the
 /// change, and every new holder must decrypt their new share before the change takes effect. The old shares are valid
-/// until the last step. After that, only the new shares are valid. The old seal key is destroyed once the new backup is
-/// off-site.
+/// until the last step. After that, only the new shares are valid. Each new holder also saves the key history, with
+/// which the new shares restore earlier backups.
 ///
 /// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
 /// request, and submit their answers as they arrive. You can mix both ways. A remote holder whose key needs an age
@@ -56,8 +55,7 @@ use crate::keys::{check_plugins, paper};
  \n\
  The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \
  prints it.",
-    mut_args = ReshareHolderArgs::only_with_holders,
-    mut_arg("without_off_site_backup", |flag| flag.conflicts_with_all(ModeArgs::WITHOUT_BACKUP))
+    mut_args = ReshareHolderArgs::only_with_holders
 )]
 pub struct ReshareArgs {
     /// The plan.
@@ -81,8 +79,6 @@ pub struct ReshareArgs {
     /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR", conflicts_with_all = ModeArgs::AFTER_OPENING)]
     pub(crate) approvals: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) off_site: OffSiteArgs,
     #[command(flatten)]
     pub(crate) people: ReshareHolderArgs,
     #[command(flatten)]
@@ -165,7 +161,6 @@ impl ReshareArgs {
     /// The arguments with which the guided command runs the steps. Shares and documents go to `out`.
     pub(super) fn for_steps(
         out: PathBuf,
-        off_site: OffSiteArgs,
         people: ReshareHolderArgs,
         socket: OperatorSocketArgs,
     ) -> Self {
@@ -175,18 +170,16 @@ impl ReshareArgs {
             minutes: None,
             out: Some(out),
             approvals: Vec::new(),
-            off_site,
             people,
             socket,
         }
     }
 
-    /// Commits the open reshare. Also returns the files written: the waived holders' shares, and the documents.
+    /// Commits the open reshare. Also returns the files written: what waived holders need, and the documents.
     /// `key_files` are those of the holders who have answered in this command.
     pub(super) fn commit_and_write(
         &self,
         open: &ChangeInProgress<ReshareProgress>,
-        clearance: CommitClearance,
         key_files: &[PathBuf],
     ) -> Result<(VerifiedCommit<ReshareTranscript>, Vec<PathBuf>)> {
         let committer = ChangeCommitter::prepare(self, &open.request)?;
@@ -196,7 +189,7 @@ impl ReshareArgs {
             None => submit::write_waived_shares(self.out()?, &open.request, &open.progress)?,
         };
 
-        let done = committer.commit(clearance)?;
+        let done = committer.commit()?;
         files.extend(committer.write(&done)?);
         update_holder_checkpoints(key_files, &done.chain)?;
         Ok((done, files))
@@ -215,9 +208,7 @@ impl ChangeCeremony for ReshareArgs {
     const DOCUMENTS: ChangeDocumentSet = ChangeDocumentSet::Reshare;
     const OPERATIONS: ChangeOperations = ChangeOperations {
         get: OperatorOp::ReshareGet {},
-        commit: |without_off_site_backup| OperatorOp::ReshareCommit {
-            without_off_site_backup,
-        },
+        commit: OperatorOp::ReshareCommit {},
         documents: OperatorOp::ResharePapers {},
         abort: OperatorOp::ReshareAbort {},
     };
@@ -260,10 +251,6 @@ impl ChangeCeremony for ReshareArgs {
             approvals: read_approvals(&self.approvals, plan)?.all_signatures(),
             minutes,
         })
-    }
-
-    fn prepare_opening(&self) -> Result {
-        self.off_site.release_kept_keys(&self.socket)
     }
 
     fn holders_at_keyboard(
@@ -353,18 +340,13 @@ impl ChangeCeremony for ReshareArgs {
         print_progress(request, progress);
     }
 
-    fn clear_commit(&self) -> Result<CommitClearance> {
-        self.off_site.clear_commit(&self.socket)
-    }
-
     fn commit(
         &self,
         open: &ChangeInProgress<ReshareProgress>,
-        clearance: CommitClearance,
         shares: &[PathBuf],
         key_files: &[PathBuf],
     ) -> Result {
-        let (done, written) = self.commit_and_write(open, clearance, key_files)?;
+        let (done, written) = self.commit_and_write(open, key_files)?;
 
         // The holders came in any order. The list follows the rosters, and ends with the documents.
         let unlock = done.chain.current().unlock.set_id();
@@ -377,9 +359,7 @@ impl ChangeCeremony for ReshareArgs {
             )
         });
 
-        let before = open.request.chain.current();
-        let retirement = done.retire_keys(before, self.off_site, &self.socket);
-        submit::print_result(before, &done, &files, retirement, self.off_site)
+        submit::print_result(open.request.chain.current(), &done, &files)
     }
 
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {

@@ -34,7 +34,7 @@ pub(super) fn choose_pins(
 /// Decrypts the holder's new shares, and creates every copy with the holder's chosen PIN. Returns the copies as they were
 /// read back. Each file is added to `options` as soon as it is written.
 ///
-/// All that a holder keeps of a reshare is saved here. The checkpoint file is saved once the shares have passed their
+/// The checkpoint file is saved once the shares have passed their
 /// checks, also for a holder who gets none.
 pub(super) fn take_shares(
     holder: &Respondent<'_>,

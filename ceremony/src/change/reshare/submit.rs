@@ -8,15 +8,14 @@ use base::files::FileVisibility;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{ReshareAnswer, ReshareTranscript};
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::operator::{OperatorOp, ReshareProgress};
-use quorum::{Manifest, ManifestChain, SetKind};
+use quorum::{Manifest, SetKind};
 use serde_json::json;
 
 use crate::answers::has_answered;
 use crate::change::completion::VerifiedCommit;
-use crate::change::off_site_backup::{KeyRetirement, OffSiteArgs};
 use crate::change::outputs;
 use crate::cli::backup::{DRILL_NEXT, print_backup_reminder};
 use crate::cli::dealt_shares::print_deletion_advice;
@@ -24,7 +23,7 @@ use crate::keys::paper;
 use crate::terminal::screens;
 
 /// Writes the new share of every waived holder, as the authority encrypted it, because the authority discards
-/// them after the commit. An identical existing file is accepted.
+/// them after the commit. The key history goes with them. An identical existing file is accepted.
 pub(super) fn write_waived_shares(
     out: &Path,
     request: &ManifestChangeRequest,
@@ -40,6 +39,16 @@ pub(super) fn write_waived_shares(
             outputs::create_unless_identical(&path, encrypted.as_bytes(), FileVisibility::Secret)?;
             paths.push(path);
         }
+    }
+
+    if let Some(history) = KeyHistoryFile::from_request(request).filter(|_| !paths.is_empty()) {
+        let path = out.join(history.file_name());
+        outputs::create_unless_identical(
+            &path,
+            history.to_armour().as_bytes(),
+            FileVisibility::Public,
+        )?;
+        paths.push(path);
     }
     Ok(paths)
 }
@@ -87,29 +96,17 @@ pub(super) fn print_result(
     before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
-    retirement: KeyRetirement,
-    off_site: OffSiteArgs,
 ) -> Result {
-    announce(before, done, files, &retirement, off_site)?;
-
-    let Some(error) = retirement.failure else {
-        return Ok(());
-    };
-    let remedy = format!(
-        "{}. Until `dta doctor` passes, the holders keep both their old and their new shares",
-        error.remedy().unwrap_or("see `dta doctor`")
-    );
-    Err(error
-        .context("the reshare is committed, but not finished")
-        .remedy_is(remedy))
+    let destroyed = done.ensure_keys_destroyed(before);
+    announce(before, done, files, destroyed.is_ok())?;
+    destroyed.map_err(|error| error.context("the reshare is committed, but not finished"))
 }
 
 fn announce(
     before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
-    retirement: &KeyRetirement,
-    off_site: OffSiteArgs,
+    is_old_key_destroyed: bool,
 ) -> Result {
     let VerifiedCommit { chain, reply } = done;
     let hash = chain.current().hash();
@@ -117,9 +114,6 @@ fn announce(
     let transcript = reply.papers.transcript.hash();
 
     if is_json() {
-        if off_site.without_off_site_backup {
-            warn_no_backup_yet(before, chain);
-        }
         return print_json(&json!({
             "authority_id": chain.authority_id(),
             "manifest_hash": hash,
@@ -128,20 +122,17 @@ fn announce(
             "m": set.threshold().m(),
             "n": set.threshold().n(),
             "transcript_hash": transcript,
-            "destroyed": retirement.destroyed,
-            "unfinished": retirement.unfinished,
+            "destroyed": reply.destroyed,
+            "unfinished": reply.unfinished,
             "files": files,
         }));
     }
 
     println!();
-    outputs::print_destroyed(&retirement.destroyed);
-    if off_site.without_off_site_backup {
-        warn_no_backup_yet(before, chain);
-    }
-    let old_shares = match retirement.failure {
-        None => "the old shares no longer work",
-        Some(_) => "the old shares must still be kept",
+    outputs::print_destroyed(&reply.destroyed);
+    let old_shares = match is_old_key_destroyed {
+        true => "the old shares no longer work",
+        false => "the old shares must still be kept",
     };
     println!(
         "From now on {} holders unlock it; {old_shares}.",
@@ -160,9 +151,16 @@ fn announce(
         println!("{indent}{}", path.display());
     }
 
-    if retirement.failure.is_none() {
-        print_old_key_outcome(retirement);
+    if let Some(why) = reply.unfinished.as_ref().filter(|_| is_old_key_destroyed) {
+        let text = format!(
+            "some steps are incomplete ({why}). The authority retries automatically. Until it has destroyed the seal \
+             key on a removed HSM, that HSM and the old shares can decrypt old backups."
+        );
+        print_wrapped("note: ", &text);
     }
+    print_backup_reminder(
+        "restoring an earlier backup needs a holder's .history file, and loses all later changes.",
+    );
     print_wrapped(
         "Next: ",
         "the HSM has a new seal key, which is not in its earlier backups. Back up the HSM again before you destroy \
@@ -172,7 +170,11 @@ fn announce(
         print_deletion_advice();
     }
     if chain.current().domain != before.domain {
-        print_wrapped("Then: ", DRILL_NEXT);
+        // The key history needs the HSM, so only its own recovery quorum decrypts an earlier backup without one.
+        let former = before.domain.as_ref().map_or("", |_| {
+            " The former recovery holders keep their shares until that drill has passed on a backup fetched from off-site."
+        });
+        print_wrapped("Then: ", &format!("{DRILL_NEXT}{former}"));
     }
 
     screens::print_fingerprints([
@@ -180,37 +182,6 @@ fn announce(
         ("transcript", transcript.as_bytes()),
     ]);
     Ok(())
-}
-
-fn print_old_key_outcome(retirement: &KeyRetirement) {
-    if let Some(why) = &retirement.unfinished {
-        let text = format!(
-            "some steps are incomplete ({why}). The authority retries automatically. Until it has destroyed the seal \
-             key on a removed HSM, that HSM and the old shares can decrypt old backups."
-        );
-        print_wrapped("note: ", &text);
-    }
-
-    print_backup_reminder(
-        "earlier backups can be decrypted only with the old shares and an earlier backup of the HSM, or by the \
-         recovery quorum of their time, if there was one.",
-    );
-}
-
-/// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
-fn warn_no_backup_yet(before: &Manifest, after: &ManifestChain) {
-    let loss = if before.domain.is_some() {
-        "means that the recovery quorum must recover the D-TA from an earlier backup"
-    } else {
-        "can destroy every master secret"
-    };
-
-    let epoch = after.current().unlock.epoch();
-    let warning = format!(
-        "only this machine has the state of epoch {epoch}. Until a new backup is off-site, losing its disk {loss}. Do not \
-         leave before `dta doctor` passes."
-    );
-    print_wrapped("warning: ", &warning);
 }
 
 /// A label such as "unlock share 2 of bob", if the file is a copy of a dealt share.

@@ -250,7 +250,8 @@ pub(crate) fn propose_in(
         created: now(),
     };
     let signed = |bytes: &[u8]| Ok::<_, std::convert::Infallible>(sign(bytes).try_into().unwrap());
-    dealing.propose(facts, session, signed).unwrap()
+    let manifest = dealing.complete_manifest(facts);
+    dealing.propose(manifest, None, session, signed).unwrap()
 }
 
 impl ReshareFixture {

@@ -95,7 +95,7 @@ pub struct AnswerArgs {
     /// tool has asked for your key file, it also chooses a name for the answer file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The directory for your new share; created if missing [default: the current one, and that of your key file].
+    /// The directory for your new share and the key history; created if missing [default: the current one, and that of your key file].
     #[arg(long, value_name = "DIR", help_heading = RESHARE)]
     dir: Option<PathBuf>,
     /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
@@ -203,6 +203,9 @@ impl AnswerArgs {
         let has_hsms = requests
             .iter()
             .any(|it| matches!(it, RequestToHolder::Hsms(..)));
+        let has_removal = requests
+            .iter()
+            .any(|it| it.purpose() == SessionPurpose::HsmRemove);
         let opens_a_share = requests
             .iter()
             .any(|it| matches!(it, RequestToHolder::Share(_)));
@@ -214,7 +217,7 @@ impl AnswerArgs {
             ("--pin-file", !self.pin_file.is_empty() && !opens_a_share),
             (
                 "--dir",
-                self.dir.as_ref().is_some_and(|dir| dir != Path::new(".")),
+                self.dir.as_ref().is_some_and(|dir| dir != Path::new(".")) && !has_removal,
             ),
             ("--new-pin-file", !self.new_pin_file.is_empty()),
             ("--onto", !self.onto.is_empty()),
@@ -314,10 +317,15 @@ impl AnswerArgs {
         let file =
             PlanFile::read(reviewed.ok_or_else(plan_needed)?)?.matching_request(&change.plan);
 
+        let options = NewShareOptions {
+            directory: self.dir.clone().unwrap_or_else(|| ".".into()),
+            is_holders_choice: self.dir.is_some(),
+            ..NewShareOptions::default()
+        };
         if let RequestToHolder::Hsms(kind, _) = request {
             let (_, text) = read_hsm_plan(*kind, file, json)?;
             change.compare_plan(&text)?;
-            return Ok(NewShareOptions::default());
+            return Ok(options);
         }
         let plan = file.plan(json)?;
         change.compare_plan(&file.text)?;
@@ -330,9 +338,7 @@ impl AnswerArgs {
         Ok(NewShareOptions {
             copies: ShareCopySettings::read(flags, &plan, self.holder_files().is_interactive())?,
             fingerprints: &self.heard,
-            directory: self.dir.clone().unwrap_or_else(|| ".".into()),
-            is_holders_choice: self.dir.is_some(),
-            ..NewShareOptions::default()
+            ..options
         })
     }
 

@@ -335,6 +335,7 @@ fn a_confirmation_that_was_replaced_or_is_for_another_set_makes_no_holder() {
         set: set(2),
         operator: 0.into(),
         approvers_overridden: false,
+        backups_since: None,
         powers: None,
     };
     let reshared = AuditEvent::Reshared {

@@ -29,6 +29,7 @@ fn every_event() -> Vec<AuditEvent> {
             set: set(),
             operator: 1000.into(),
             approvers_overridden: false,
+            backups_since: None,
             powers: None,
         },
         AuditEvent::ReshareConsent {

@@ -9,10 +9,10 @@ use std::path::Path;
 
 use base::error::refused;
 use base::{Error, ExitKind, Result};
-use operator_protocol::change::ManifestChangeRequest;
 use operator_protocol::change::reshare::{
     ReshareAnswer, ReshareConsent, awaits_key, check_waivable,
 };
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::holder::HolderPublicKeys;
 use operator_protocol::plan::CeremonyPlan;
 use operator_protocol::session::SessionPurpose;
@@ -27,7 +27,7 @@ use crate::session::{
     AnswerableSession, HolderCheckpointFile, IncomingSession, IncomingSessionWithShare,
     SessionRefusal, VerifiedSession, verify_session, verify_with_share,
 };
-use crate::{HolderAgreement, ReviewLine, Signable, review_lines};
+use crate::{HolderAgreement, ReviewLine, Signable, key_history, review_lines};
 
 /// Whoever has a holder's key file can sign a one-time key, without the hardware. Only the holder can notice that.
 pub const EARLIER_ONE_TIME_KEY_WARNING: &str = "The share was encrypted to a one-time key that your key file signed. If you have not answered this reshare \
@@ -356,6 +356,8 @@ impl ReshareRole<'_> {
             )));
         }
 
+        lines.extend(self.key_history().map(|_| key_history::action_line()));
+
         match (self.supplies_one_time_key, self.new_slots.is_empty()) {
             (true, true) => lines.push(ReviewLine::text(
                 "You sign a one-time key. Your new share comes with the next request.",
@@ -383,6 +385,10 @@ impl ReshareRole<'_> {
 impl Signable for ReshareRole<'_> {
     fn verified_session(&self) -> Option<&VerifiedSession<'_>> {
         Some(&self.verified)
+    }
+
+    fn key_history(&self) -> Option<KeyHistoryFile> {
+        KeyHistoryFile::from_request(self.proposed.request).filter(|_| !self.new_slots.is_empty())
     }
 
     fn lines(&self, holder: &HolderPublicKeys) -> Vec<ReviewLine> {
@@ -465,8 +471,15 @@ impl HolderAgreement<'_, ReshareRole<'_>> {
 
     /// Signs everything in the holder's role, except a one-time key. `read_back` has each copy of the [new
     /// shares](Self::decrypt_new_shares), as it was read from the holder's own medium. A share without a copy is not confirmed.
-    pub fn answer(&self, read_back: &[(SetKind, DecryptedShare)]) -> Result<ReshareAnswer> {
+    /// `saved_history` is the [key history](Signable::key_history), as it was read from that medium.
+    pub fn answer(
+        &self,
+        read_back: &[(SetKind, DecryptedShare)],
+        saved_history: Option<&[u8]>,
+    ) -> Result<ReshareAnswer> {
         let role = self.signable();
+        key_history::ensure_saved(role.key_history(), saved_history)?;
+
         let mut answer = ReshareAnswer::for_session(role.verified.session().session);
 
         for (kind, copy) in read_back {

@@ -2,7 +2,7 @@
 
 use operator_protocol::change::reshare::HolderSetChange;
 use operator_protocol::plan::ApprovalPlan;
-use quorum::{Holder, HolderSet, SetKind};
+use quorum::{Epoch, Holder, HolderSet, SetKind};
 
 use super::ProposedReshare;
 use super::handover::HANDOVER_NOTICE;
@@ -39,6 +39,19 @@ pub(super) fn notes(proposed: ProposedReshare<'_>, waived: &[&Holder]) -> Vec<Re
 
     if let (None, Some(kept)) = (&plan.domain, current.set(SetKind::Domain)) {
         notes.push(domain_note("The recovery quorum is unchanged", kept));
+    }
+
+    // The plan has its own notice. Otherwise this is the first history, or somebody has removed the one in the state.
+    let epoch = current.unlock.epoch();
+    if let Some(history) = &request.proposal.proposal.history
+        && history.earlier_keys.since >= epoch
+        && epoch != Epoch::GENESIS
+        && plan.forget_backups_before.is_none()
+    {
+        notes.push(ReviewLine::note(format!(
+            "The key history does not cover the backups from before epoch {epoch}. If you have saved a .history file in \
+             an earlier reshare, ask the operator why."
+        )));
     }
 
     for absent in waived {

@@ -8,9 +8,10 @@ use holder::reshare::{
     ProposedReshare, ReshareRole, UnconfirmedReshareRole, review_proposal, verify_reshare_session,
 };
 use holder::session::HolderCheckpointFile;
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::holder::PLAIN_SHARE_HEADER;
 use operator_protocol::testing::*;
-use quorum::{Epoch, HolderShare, SetId, SetKind, Threshold};
+use quorum::{EarlierKeys, Epoch, HolderShare, KeyHistory, SetId, SetKind, Threshold};
 use test_support::assert_refused;
 use test_support::valid_input::ValidInput;
 
@@ -33,14 +34,14 @@ fn a_new_share_is_taken_and_confirmed_only_if_every_field_fits_the_manifest() {
                 agreed.decrypt_new_shares(&request)
             };
             let good = take(&dealt.share(1, &instance.chain)).unwrap();
-            assert!(!agreed.answer(&good).unwrap().is_empty());
+            assert!(!agreed.answer(&good, None).unwrap().is_empty());
 
             let differs = |what: &str, change: &dyn Fn(&mut HolderShare)| {
                 let mut share = dealt.share(1, &instance.chain);
                 change(&mut share);
                 let reason = format!("its {what} differs");
                 assert_refused(take(&share), &reason);
-                assert_refused(agreed.answer(&[(kind, opened(&share))]), &reason);
+                assert_refused(agreed.answer(&[(kind, opened(&share))], None), &reason);
             };
             differs("authority", &|it| it.genesis = other_authority());
             differs("set", &|it| it.set_id = SetId::from_bytes([9; 16]));
@@ -55,6 +56,53 @@ fn a_new_share_is_taken_and_confirmed_only_if_every_field_fits_the_manifest() {
             differs("value", &|it| it.value = instance.share(1).value);
         });
     }
+}
+
+#[test]
+fn a_new_share_is_confirmed_only_with_the_signed_key_history_read_back() {
+    let instance = InMemoryInstance::initialise();
+    let draft = instance.draft(instance.plan());
+    let mut request = draft.request();
+    request.proposal.proposal.history = Some(KeyHistory {
+        earlier_keys: EarlierKeys {
+            sealed: vec![7; 60],
+            since: Epoch::GENESIS,
+        },
+        endorsement: None,
+        wraps: Vec::new(),
+    });
+    request.proposal.signature.0 = signature("node", &request.proposal.proposal.signed_bytes());
+
+    let alice = secrets("alice");
+    let seen = HolderCheckpointFile::default();
+    let answer = |request: &ManifestChangeRequest, saved: Option<&[u8]>| -> Result<_> {
+        let session = verify_reshare_session(request, &alice, None, &seen, time(0))?;
+        let plan = &draft.plan;
+        let reviewed = &review_proposal(request.unverified_proposal(plan))?;
+        let role = ProposedReshare {
+            request,
+            plan,
+            reviewed,
+        }
+        .role_of(session, &[])?
+        .confirm(&[])?;
+        let agreed = agree(&alice, &role);
+        agreed.answer(&agreed.decrypt_new_shares(request)?, saved)
+    };
+
+    let file = KeyHistoryFile::from_request(&request).unwrap().to_armour();
+    assert!(
+        answer(&request, Some(file.as_bytes()))
+            .unwrap()
+            .confirmation
+            .is_some()
+    );
+    for wrong in [None, Some(&file.as_bytes()[1..])] {
+        assert_refused(answer(&request, wrong), "does not read back");
+    }
+
+    request.proposal.proposal.history = None;
+    assert_refused(answer(&request, None), "not signed by a node");
 }
 
 #[test]

@@ -121,6 +121,8 @@ pub enum ProposalError {
     HolderInTwoSets(#[from] HolderInTwoSets),
     #[error("`succeeds` in the plan is not the hash of the current manifest, {0}")]
     OtherPredecessor(quorum::ManifestHash),
+    #[error("`forget_backups_before` in the plan is not the current epoch, {0}")]
+    ForgetsOtherEpoch(quorum::Epoch),
     #[error("the proposed manifest cannot follow the current one: {0} differs")]
     InvalidSuccessor(&'static str),
     #[error(transparent)]
@@ -141,6 +143,9 @@ impl ProposalError {
         match self {
             Self::OtherPredecessor(_) => {
                 Some("set `succeeds` in the plan to the hash of the current manifest")
+            }
+            Self::ForgetsOtherEpoch(_) => {
+                Some("remove that line, unless you mean to give up the earlier epochs' backups")
             }
             Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HolderInTwoSets(error) => Some(error.remedy()),

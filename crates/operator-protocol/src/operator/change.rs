@@ -48,9 +48,6 @@ pub struct ChangeCommitReply<Transcript> {
     /// Why a final step, such as destroying an old seal key, is not done yet. The authority keeps retrying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished: Option<String>,
-    /// Whether the retired seal keys stay until this change is off-site.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_off_site_backup: bool,
 }
 
 /// A seal key that was destroyed. A second query confirmed that the HSM has no key with that label.

@@ -37,8 +37,6 @@ pub enum AuthorityCondition {
     ReshareNeeded {
         serial: String,
     },
-    /// A change is committed, and its retired seal key stays until the change is off-site.
-    SealKeyAwaitsBackup,
     /// The temporary holder of `dta init` has a share, or a seal key of that time still exists.
     TemporaryHolder,
     TilesNotWritten {
@@ -121,13 +119,6 @@ impl AuthorityCondition {
                 ),
                 "Reshare now with `dta reshare`, and then destroy the old shares \
                  (docs/guide/ceremonies/reshare.md)",
-            ),
-            Self::SealKeyAwaitsBackup => DegradedReport::new(
-                kind,
-                Fail,
-                "the last reshare or removal of an HSM is not off-site, so its old seal key is kept, and the old \
-                 shares still decrypt the earlier backups",
-                "fix the off-site backup, and run `dta backup`. Until then, the holders keep their old shares too",
             ),
             Self::TemporaryHolder => DegradedReport::new(
                 kind,

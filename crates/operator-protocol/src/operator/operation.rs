@@ -87,26 +87,9 @@ pub enum OperatorOp {
     /// [`StatusReport`](super::StatusReport).
     ReshareCheck { plan: String },
     /// Commits the open reshare: [`ReshareCommitReply`](super::ReshareCommitReply).
-    ReshareCommit {
-        /// Destroy the retired seal keys without waiting for an off-site backup.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        without_off_site_backup: bool,
-    },
+    ReshareCommit {},
     /// Aborts the open reshare: [`StatusReport`](super::StatusReport).
     ReshareAbort {},
-    /// Checks that the off-site backup is current and fresh enough for a change that retires a seal key:
-    /// [`StatusReport`](super::StatusReport).
-    OffSiteCheck {
-        /// The copy must exist, and be less than this many seconds old.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        max_age: Option<u64>,
-    },
-    /// Tries now to destroy the seal keys that are pending destruction: [`StatusReport`](super::StatusReport).
-    SealKeysRetire {
-        /// Destroy the retired seal keys without waiting for an off-site backup.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        without_off_site_backup: bool,
-    },
     /// Creates a backup: [`BackupReply`](super::BackupReply).
     Backup {},
     /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
@@ -167,11 +150,7 @@ pub enum OperatorOp {
         signature: ManifestSignature,
     },
     /// Switches to the proposed manifest, once M holders have signed it: [`HsmCommitReply`](super::HsmCommitReply).
-    HsmCommit {
-        /// Destroy the retired seal keys without waiting for an off-site backup.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        without_off_site_backup: bool,
-    },
+    HsmCommit {},
     /// The ceremony documents of the last change of HSMs: [`HsmDocumentsReply`](super::HsmDocumentsReply).
     HsmPapers {},
     /// Destroys the keys that are pending destruction on removed HSMs: [`HsmFinishReply`](super::HsmFinishReply).

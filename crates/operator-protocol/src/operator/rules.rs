@@ -126,9 +126,7 @@ impl OperatorOp {
             | Self::Records { .. }
             | Self::HsmList {}
             | Self::HsmPapers {}
-            | Self::HsmFinish { .. }
-            | Self::OffSiteCheck { .. }
-            | Self::SealKeysRetire { .. } => PLAIN,
+            | Self::HsmFinish { .. } => PLAIN,
 
             Self::ReshareOpen { .. }
             | Self::ReshareGet {}

@@ -62,9 +62,6 @@ pub struct StatusReport {
     /// The state digest of the keys, customers and holders, which shows whether a backup has them all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<base::Hash>,
-    /// Whether an operator's change is waiting for a fresh off-site backup.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_off_site_backup: bool,
     /// The protections that have failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded: Vec<base::degraded::DegradedReport>,

@@ -172,7 +172,6 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         must_keep_running: false,
         restored_from: None,
         removed_with_keys: Vec::new(),
-        awaits_off_site_backup: false,
         hsms: Vec::new(),
         audit: AuditLogReport {
             size: 12,
@@ -241,7 +240,6 @@ fn the_status_report_has_the_documented_members() {
         must_keep_running: false,
         restored_from: None,
         removed_with_keys: Vec::new(),
-        awaits_off_site_backup: false,
         hsms: Vec::new(),
         audit: AuditLogReport {
             size: 0,

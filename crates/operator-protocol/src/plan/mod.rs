@@ -67,6 +67,8 @@ pub struct CeremonyPlan {
     pub token: PlannedHsmToken,
     /// The manifest that a reshare succeeds. A plan without it initialises a D-TA or deals a later admin set.
     pub succeeds: Option<ManifestHash>,
+    /// The epoch that a reshare ends, if its key history is to drop all earlier ones.
+    pub forget_backups_before: Option<u64>,
     /// The admin set that this plan replaces. Only a plan for `dta ceremony admin` has it.
     pub follows: Option<SetId>,
     /// SHA-256 of the file, as `sha256sum plan.toml` prints it.
@@ -359,6 +361,12 @@ impl CeremonyPlan {
             notices.push(
                 "The plan has no recovery quorum: if the HSM is lost, so is the D-TA.".to_owned(),
             );
+        }
+
+        if let Some(epoch) = self.forget_backups_before {
+            notices.push(format!(
+                "After this reshare, NO BACKUP from before epoch {epoch} can be restored. Check a later off-site backup first."
+            ));
         }
 
         notices.extend(approvers_notice(self.approval.as_ref(), self.succeeds));

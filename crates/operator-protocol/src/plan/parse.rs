@@ -85,6 +85,7 @@ fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Opti
             "plan",
             "authority",
             "succeeds",
+            "forget_backups_before",
             "follows",
             "suites",
             "unlock",
@@ -103,6 +104,16 @@ fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Opti
     let succeeds = reader
         .optional_string(root, "succeeds")
         .map(|hash| parse_value::<ManifestHash>(reader, root.field_path("succeeds"), hash));
+
+    let forget = (reader.line_of_key(root, "forget_backups_before"))
+        .and_then(|_| reader.integer(root, "forget_backups_before"));
+    if let (Some(epoch), None) = (&forget, &succeeds) {
+        reader.record_mistake(
+            epoch.line,
+            "forget_backups_before",
+            "belongs only in the plan of a reshare",
+        );
+    }
 
     let follows = reader.optional_string(root, "follows");
     if let Some(set_id) = &follows
@@ -140,6 +151,7 @@ fn read(reader: &mut PlanReader<'_>, root: &PlanSection<'_>, text: &str) -> Opti
             Some(hash) => Some(hash?),
             None => None,
         },
+        forget_backups_before: forget.map(|epoch| epoch.value),
         follows: match follows {
             Some(set) => Some(set?),
             None => None,

@@ -149,7 +149,8 @@ fn planned_holders(holders: &[HolderPublicKeys]) -> Vec<PlannedHolder> {
 }
 
 /// Adds a key above the template's first table.
-fn with_line(template: &str, line: &str) -> String {
+#[must_use]
+pub fn with_line(template: &str, line: &str) -> String {
     template.replacen("\nplan = 1\n", &format!("\nplan = 1\n{line}\n"), 1)
 }
 

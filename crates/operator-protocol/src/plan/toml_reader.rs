@@ -7,9 +7,10 @@ use std::str::FromStr;
 use toml::de::{DeTable, DeValue};
 
 /// Keys that belong above the first table. TOML assigns a key at the end of a file to the last table.
-const TOP_LEVEL_KEYS: [&str; 5] = [
+const TOP_LEVEL_KEYS: [&str; 6] = [
     "authority",
     "succeeds",
+    "forget_backups_before",
     "follows",
     "suites",
     "some_hold_two",

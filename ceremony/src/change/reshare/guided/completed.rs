@@ -12,7 +12,7 @@ use quorum::{Manifest, ManifestChain};
 use wire::ProblemType;
 
 use super::workspace::ReshareFiles;
-use crate::change::completion::VerifiedCommit;
+use crate::change::completion::{VerifiedCommit, retired_keys};
 use crate::change::driver::ChangeCeremony;
 use crate::change::outputs;
 use crate::change::reshare::command::ReshareArgs;
@@ -72,11 +72,22 @@ impl CompletedPlan {
 
         let chain = verify_chain(manifests)?;
         ReshareArgs::verify(&papers.transcript, &chain, &plan)?;
+
+        let pending = socket.status()?.owed;
+        let destroyed = retired_keys(&before, chain.current())
+            .filter(|key| {
+                !pending
+                    .iter()
+                    .any(|it| it.hsm == key.hsm && it.key == key.key)
+            })
+            .collect();
+        let reasons = pending.into_iter().map(|it| {
+            (it.reason).unwrap_or_else(|| format!("HSM {} still has seal key {}", it.hsm, it.key))
+        });
         let reply = ChangeCommitReply {
             papers,
-            destroyed: Vec::new(),
-            unfinished: None,
-            awaits_off_site_backup: false,
+            destroyed,
+            unfinished: reasons.reduce(|one, other| format!("{one}; {other}")),
         };
         Ok(Some(Self {
             files,

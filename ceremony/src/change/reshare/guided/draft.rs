@@ -7,7 +7,9 @@ use base::error::{conflict, refused, usage};
 use base::plural::pluralise;
 use cli_support::operator_client::OperatorSocketArgs;
 use operator_protocol::holder::HolderPublicKeys;
-use operator_protocol::plan::template::{successor_template, with_copies, write_approval};
+use operator_protocol::plan::template::{
+    successor_template, with_copies, with_line, write_approval,
+};
 use operator_protocol::plan::{
     CeremonyPlan, HolderSetPlan, PlanTemplateInput, PlannedHolder, PlannedHsmToken,
     TemplateHolderSet, parse_plan,
@@ -43,6 +45,9 @@ pub(super) struct HolderChangeArgs {
     /// Name no approvers in the plan. The current ones must approve that.
     #[arg(long, conflicts_with = "approvers")]
     no_approvers: bool,
+    /// Make the backups from before the last reshare impossible to restore, and so erase the retired master keys in them.
+    #[arg(long)]
+    forget_earlier_backups: bool,
     /// The plan of the latest ceremony, which lists the approvers [default: the one in the D-TA's records].
     #[arg(long, value_name = "FILE")]
     last_plan: Option<PathBuf>,
@@ -63,6 +68,7 @@ impl HolderChangeArgs {
             && self.m.is_none()
             && self.domain.is_empty()
             && self.keeps_approvers()
+            && !self.forget_earlier_backups
     }
 
     fn keeps_approvers(&self) -> bool {
@@ -111,6 +117,16 @@ impl HolderChangeArgs {
             if let Some(approval) = last.approval.filter(|_| self.keeps_approvers()) {
                 write_approval(&mut text, &approval);
             }
+        }
+
+        if self.forget_earlier_backups {
+            text = with_line(
+                &text,
+                &format!(
+                    "forget_backups_before = {}",
+                    current.unlock.epoch().number()
+                ),
+            );
         }
 
         // Nobody has seen this text, so its line numbers would not help.
@@ -203,7 +219,8 @@ impl HolderChangeArgs {
         let planned = Vec::from_iter(planned.map(|approver| approver.sign_key));
         let has_approvers = self.keeps_approvers() || is_permutation(&planned, &approvers);
 
-        Ok(is_same_set(&plan.unlock, unlock.m, &holders) && has_domain && has_approvers)
+        let forgets = plan.forget_backups_before.is_some() || !self.forget_earlier_backups;
+        Ok(is_same_set(&plan.unlock, unlock.m, &holders) && has_domain && has_approvers && forgets)
     }
 
     fn unlock_set(&self, current: &Manifest) -> Result<NewUnlockSet> {

@@ -21,18 +21,12 @@ use super::completed::CompletedPlan;
 use super::draft::HolderChangeArgs;
 use super::workspace::{self, ReshareFiles};
 use super::{GuidedReshare, OpenReshare, command_line, next_steps};
-use crate::change::off_site_backup::OffSiteArgs;
 use crate::change::reshare::command::{ReshareArgs, ReshareHolderArgs};
 use crate::change::reshare::submit;
 use crate::cli::backup::DRILL_NEXT;
 use crate::cli::plan_file::PlanFile;
 use crate::keys::sharefile;
 use crate::terminal::screens;
-
-/// A D-TA without customers has nothing to lose, so its temporary seal key is destroyed at once.
-const AT_ONCE: OffSiteArgs = OffSiteArgs {
-    without_off_site_backup: true,
-};
 
 /// The handover of one unlocked D-TA, in the current directory.
 pub struct Handover<'a> {
@@ -111,12 +105,8 @@ impl Handover<'_> {
         confirm(self.yes, Question::CommitReshare, &declined)?;
 
         // The question may have been open for long, and a commit takes whichever reshare is open.
-        let clearance = AT_ONCE.clear_commit(&reshare.steps.socket)?;
         let open = reshare.refresh(&open)?;
-        reshare
-            .steps
-            .commit_and_write(&open, clearance, &[])
-            .map(drop)
+        reshare.steps.commit_and_write(&open, &[]).map(drop)
     }
 
     /// Does what is left after the commit, in this run or an earlier one. Fails while the temporary seal key exists.
@@ -139,12 +129,9 @@ impl Handover<'_> {
 
         completed.write_documents(socket)?;
         let manifest = completed.commit.chain.current();
-        if let Some(error) = AT_ONCE
-            .retire_keys(socket, &completed.before, manifest)
-            .failure
-        {
+        if let Err(error) = completed.commit.ensure_keys_destroyed(&completed.before) {
             let remedy = format!(
-                "fix what `dta doctor` reports, and run `{}` again",
+                "fix what `dta doctor` reports, and run `{}` again a minute later",
                 self.next_run
             );
             return Err(error
@@ -174,12 +161,7 @@ impl Handover<'_> {
         Ok(GuidedReshare {
             command: command_line(&socket),
             next_run: self.next_run.to_owned(),
-            steps: ReshareArgs::for_steps(
-                files.out.clone(),
-                AT_ONCE,
-                ReshareHolderArgs::default(),
-                socket,
-            ),
+            steps: ReshareArgs::for_steps(files.out.clone(), ReshareHolderArgs::default(), socket),
             change: HolderChangeArgs::default(),
             yes: self.yes,
             chain,
@@ -247,5 +229,5 @@ fn consent(
     let role = proposed.role_of(session, &[])?.confirm(&[])?;
 
     let agreed = HolderAgreement::ask(&key, &role, |_, _| Ok::<_, base::Error>(()))?;
-    submit::submit(socket, &agreed.answer(&[])?).map(drop)
+    submit::submit(socket, &agreed.answer(&[], None)?).map(drop)
 }

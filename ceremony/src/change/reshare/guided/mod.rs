@@ -38,7 +38,6 @@ use super::submit;
 use crate::answers::directory;
 use crate::answers::inbox::print_not_counted;
 use crate::change::driver::{self, ChangeCeremony, ChangeInProgress, MAX_OPEN_MINUTES, OpenChange};
-use crate::change::off_site_backup::OffSiteArgs;
 use crate::cli::approvals;
 use crate::cli::plan_file::PlanFile;
 
@@ -49,7 +48,7 @@ type OpenReshare = ChangeInProgress<ReshareProgress>;
 /// It starts from the current holders, threshold, recovery quorum and approvers. Run it again in the same directory until
 /// it is done; you need not repeat the flags. Each run takes the approvals and answers that it finds there, and says who
 /// has to do what next. While it waits for people, it exits with code 6. The old shares stay valid until you confirm the
-/// last step. That step needs a working off-site backup, and destroys the old seal key once the new backup is there.
+/// last step.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta reshare --remove ben --add dave.holder.pub\n  dta reshare east --add erin.holder.pub --m 3\n  \
@@ -63,10 +62,8 @@ pub struct GuidedReshareArgs {
     #[arg(long)]
     yes: bool,
     /// Give up the reshare that is in progress. The old shares stay valid.
-    #[arg(long, conflicts_with_all = ["HolderChangeArgs", "ReshareHolderArgs", "OffSiteArgs"])]
+    #[arg(long, conflicts_with_all = ["HolderChangeArgs", "ReshareHolderArgs"])]
     cancel: bool,
-    #[command(flatten)]
-    off_site: OffSiteArgs,
     #[command(flatten)]
     socket: OperatorSocketArgs,
     #[command(flatten, next_help_heading = "For holders at this machine")]
@@ -81,7 +78,7 @@ pub fn run_guided(args: GuidedReshareArgs, back_up: fn()) -> Result {
     let guide = GuidedReshare {
         command: command_line(&args.socket),
         next_run: command_line(&args.socket),
-        steps: ReshareArgs::for_steps(files.out.clone(), args.off_site, args.people, args.socket),
+        steps: ReshareArgs::for_steps(files.out.clone(), args.people, args.socket),
         change: args.change,
         yes: args.yes,
         chain,
@@ -283,7 +280,6 @@ impl GuidedReshare {
         refused.extend(approved.rejected().iter().map(ToString::to_string));
         print_not_counted(&refused);
 
-        self.steps.prepare_opening()?;
         let opening = OperatorOp::ReshareOpen {
             plan: file.text.clone(),
             approvals: approved.all_signatures(),
@@ -360,19 +356,12 @@ impl GuidedReshare {
             ),
         )?;
 
-        let ReshareArgs {
-            off_site, socket, ..
-        } = &self.steps;
-        let clearance = off_site.clear_commit(socket)?;
-
         // The question may have been open for long, and a commit takes whichever reshare is open.
         let open = self.refresh(open)?;
-        let (commit, written) = self.steps.commit_and_write(&open, clearance, key_files)?;
+        let (commit, written) = self.steps.commit_and_write(&open, key_files)?;
 
         let files = self.files.shares_and_documents(written);
-        let before = self.chain.current();
-        let retirement = commit.retire_keys(before, *off_site, socket);
-        submit::print_result(before, &commit, &files, retirement, *off_site)
+        submit::print_result(self.chain.current(), &commit, &files)
             .map_err(|error| self.with_last_run(error))?;
         self.finish(&self.files, &commit.reply.papers.transcript.transcript)
     }
@@ -386,16 +375,18 @@ impl GuidedReshare {
 
         let files = completed.files.shares_and_documents(written);
         let CompletedPlan { before, commit, .. } = completed;
-        let ReshareArgs {
-            off_site, socket, ..
-        } = &self.steps;
-        let retirement = off_site.retire_keys(socket, before, commit.chain.current());
-        submit::print_result(before, commit, &files, retirement, *off_site)
-            .map_err(|error| self.with_last_run(error))?;
+        let names_next_change = !self.change.is_empty() && !self.names_change_of(completed);
+
+        // Only the next reshare destroys a key that an earlier release has left. The authority opens none past another key.
+        if let Err(error) = submit::print_result(before, commit, &files)
+            && !names_next_change
+        {
+            return Err(self.with_last_run(error));
+        }
         self.finish(&completed.files, &commit.reply.papers.transcript.transcript)?;
 
         // Success would tell the operator that the holder whom these flags remove is gone.
-        if !self.change.is_empty() && !self.names_change_of(completed) {
+        if names_next_change {
             return Err(conflict(
                 "the earlier reshare is finished, but the change that these flags name has not begun",
             )

@@ -613,7 +613,7 @@ impl<'a> ReshareAttempt<'a> {
         self.checkpoint_files
             .insert(name, role.updated_checkpoint_file(&shares, None));
 
-        let text = agreed.answer(&shares)?.to_armour();
+        let text = agreed.answer(&shares, None)?.to_armour();
         let text = self.carry_text(
             &format!("answer of {name}"),
             ArmourKind::ReshareAnswer,

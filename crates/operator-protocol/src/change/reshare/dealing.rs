@@ -3,9 +3,11 @@
 
 use quorum::{
     AuthorityId, CheckValue, DomainSet, Epoch, HolderSet, HolderSetError, HolderShare, HsmKey,
-    Manifest, ManifestChain, QuorumSecret, SetId, SetKind, ShareValue, Timestamp, split,
+    KeyHistory, Manifest, ManifestChain, QuorumSecret, SetId, SetKind, ShareValue, Timestamp,
+    split,
 };
 use rand_core::CryptoRng;
+use zeroize::Zeroizing;
 
 use super::error::ReshareError;
 use super::state_machine::{NewShareSlot, ReshareInputs, ReshareStateMachine};
@@ -22,6 +24,7 @@ pub struct ReshareDealing<'a> {
     /// The successor manifest, which still has the current manifest's [`UnpinnedManifestFields`].
     manifest: Manifest,
     unlock: DealtShares<'a>,
+    unlock_secret: QuorumSecret,
     domain: Option<DealtShares<'a>>,
 }
 
@@ -65,7 +68,7 @@ impl<'a> ReshareDealing<'a> {
             .next()
             .ok_or(ReshareError::LastEpoch)?;
 
-        let (unlock, unlock_set, _) = DealtShares::deal(&plan.unlock, epoch, rng)?;
+        let (unlock, unlock_set, unlock_secret) = DealtShares::deal(&plan.unlock, epoch, rng)?;
         let mut manifest = Manifest {
             predecessor: Some(current.hash()),
             authorised_by: None,
@@ -87,6 +90,7 @@ impl<'a> ReshareDealing<'a> {
             chain,
             manifest: manifest.with_pinning_set_id(),
             unlock,
+            unlock_secret,
             domain,
         })
     }
@@ -102,24 +106,34 @@ impl<'a> ReshareDealing<'a> {
         self.manifest.unlock.epoch()
     }
 
-    /// Completes the successor manifest and proposes it in `session`. `sign` returns the node key's signature (64 bytes)
-    /// over its input. It is called twice: for the manifest and for the proposal.
+    /// The new holders' half of the next K.
+    #[must_use]
+    pub fn k_quorum(&self) -> Zeroizing<[u8; 32]> {
+        self.unlock_secret.k_quorum(&self.set_id())
+    }
+
+    #[must_use]
+    pub fn complete_manifest(&self, unpinned: UnpinnedManifestFields) -> Manifest {
+        Manifest {
+            hsm_keys: unpinned.hsm_keys,
+            check_value: unpinned.check_value,
+            created: unpinned.created,
+            ..self.manifest.clone()
+        }
+    }
+
+    /// Proposes the [completed manifest](Self::complete_manifest) in `session`. `sign` returns the node key's signature
+    /// (64 bytes) over its input. It is called twice: for the manifest and for the proposal.
     ///
     /// # Errors
     /// When `sign` fails.
     pub fn propose<E>(
         self,
-        unpinned: UnpinnedManifestFields,
+        manifest: Manifest,
+        history: Option<KeyHistory>,
         session: QuorumSession,
         sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
     ) -> Result<ReshareStateMachine, E> {
-        let manifest = Manifest {
-            hsm_keys: unpinned.hsm_keys,
-            check_value: unpinned.check_value,
-            created: unpinned.created,
-            ..self.manifest
-        };
-
         let authority = self.chain.authority_id();
         let mut shares =
             self.unlock
@@ -129,7 +143,7 @@ impl<'a> ReshareDealing<'a> {
         }
 
         let (proposal, node_signature) =
-            SignedProposal::sign(manifest, None, self.plan.hash, &session, sign)?;
+            SignedProposal::sign(manifest, history, self.plan.hash, &session, sign)?;
         Ok(ReshareStateMachine::begin(ReshareInputs {
             session,
             chain: self.chain.clone(),

@@ -41,6 +41,15 @@ impl ChangePlan for CeremonyPlan {
             return Err(ProposalError::OtherPredecessor(current));
         }
 
+        // A plan that was copied from an earlier one must not give up backups unnoticed.
+        let epoch = in_force.unlock.epoch();
+        if self
+            .forget_backups_before
+            .is_some_and(|named| named != u64::from(epoch.number()))
+        {
+            return Err(ProposalError::ForgetsOtherEpoch(epoch));
+        }
+
         if let Some(both) = find_approving_holder(self, in_force) {
             return Err(ProposalError::HolderApproves(both.to_owned()));
         }
