@@ -2,8 +2,10 @@
 //!
 //! This crate is part of the command line, and no server links it. It may use the servers' crates, to read and check
 //! their configuration, as well as the ceremonies and the client (see `docs/design/architecture.md`). The guided
-//! commands run other commands of the program as their steps.
+//! commands observe the machine's `facts`, decide their next step by a pure function, and carry it out in `steps`.
 #![forbid(unsafe_code)]
+// A test may ask whether a path exists.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
 #[macro_use]
@@ -12,6 +14,7 @@ extern crate cli_support;
 mod accept_log;
 pub mod backup;
 mod certificate;
+pub mod customer_client;
 mod dev;
 mod doctor;
 mod facts;
@@ -38,8 +41,8 @@ pub use certificate::{CertificateCommand, proxy_ca, run_certificate};
 pub use dev::{DevArgs, dev};
 pub use doctor::{DoctorArgs, doctor};
 pub use guided::{
-    CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, JoinAndWaitArgs, accept, initialise,
-    join, run_login, untracked_old_customers,
+    CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, GuidedSplit, JoinAndWaitArgs,
+    KeySplitter, accept, initialise, join, run_login, untracked_old_customers,
 };
 pub use hsm_library::{Denial, is_library_probe, parse_denials, serve_library_probe};
 pub use ping::{PingArgs, ping};

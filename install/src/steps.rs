@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use base::error::{conflict, failed, refused, waiting};
+use base::error::{conflict, failed, refused};
 use base::{Error, ExitKind, Result, files};
 use cli_support::instance_files::entries;
-use cli_support::output::{self, AwaitedParty, is_json, print_json};
+use cli_support::output::{self, AwaitedParty, is_json};
 use cli_support::step_log::{self, STEP_LOG_VARIABLE};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole};
@@ -58,7 +58,7 @@ pub(crate) fn is_in_containers(instance: &Instance) -> bool {
     std::env::var_os(START_WITH_VARIABLE).is_some() && !instance.has_systemd()
 }
 
-/// One run of this program.
+/// One run of this program, for a step that handles a holder's secrets or logs in to the HSM. They end with that process.
 pub(crate) struct DtaSubprocess(Command);
 
 impl DtaSubprocess {
@@ -85,13 +85,6 @@ impl DtaSubprocess {
             .fold(self, |dta, value| dta.arg(flag).arg(value))
     }
 
-    pub(crate) fn non_interactive(self) -> Self {
-        match terminal_io::can_ask() {
-            true => self.arg("--non-interactive"),
-            false => self,
-        }
-    }
-
     /// Runs the command with access to the terminal.
     pub(crate) fn run(mut self) -> Result {
         if is_json() || terminal_io::is_mirroring() {
@@ -102,35 +95,8 @@ impl DtaSubprocess {
         self.output().map(drop)
     }
 
-    /// Like [`Self::run`], for a command that may wait for people. With `--json`, its report of whom it waits for is
-    /// the result of this command too.
-    pub(crate) fn run_or_wait(self) -> Result {
-        let outcome = if is_json() {
-            let ran = self.arg("--json").spawn_and_wait()?;
-            if let Ok(report) = serde_json::from_slice::<serde_json::Value>(&ran.stdout)
-                && report.get("waiting_for").is_some()
-            {
-                print_json(&report)?;
-            }
-            stdout_if_succeeded(ran).map(drop)
-        } else {
-            self.run()
-        };
-
-        // The step has said itself whether anything is wrong.
-        outcome.map_err(|error| match error.exit() {
-            ExitKind::Conflict => waiting("this step is not finished")
-                .remedy_is("do what the lines above say, and run the same command again"),
-            _ => error,
-        })
-    }
-
     /// Reports the command line as a step, runs it, and returns its standard output.
-    pub(crate) fn output(self) -> Result<Vec<u8>> {
-        stdout_if_succeeded(self.spawn_and_wait()?)
-    }
-
-    fn spawn_and_wait(mut self) -> Result<Output> {
+    pub(crate) fn output(mut self) -> Result<Vec<u8>> {
         let arguments = self.0.get_args().map(|word| match word.to_string_lossy() {
             word if word.contains([' ', '\'']) => format!("\"{word}\""),
             word => word.into_owned(),
@@ -141,7 +107,7 @@ impl DtaSubprocess {
             self.0.arg("--non-interactive");
         }
         let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
-        ran.output().map_err(failed)
+        stdout_if_succeeded(ran.output().map_err(failed)?)
     }
 
     /// Runs the command without showing anything. Returns whether it has succeeded, and its standard output.
@@ -302,21 +268,6 @@ pub(crate) fn unused_path(directory: &Path, prefix: &str) -> Result<PathBuf> {
         }
         time += 1;
     }
-}
-
-/// Has `dta ceremony verify` check the records that a ceremony has written to `out`.
-pub(crate) fn verify_records(out: &Path, plan: &Path, show_fingerprints: bool) -> Result {
-    let command = if show_fingerprints {
-        "ceremony verify"
-    } else {
-        "ceremony verify --no-fingerprints"
-    };
-    DtaSubprocess::new(command)?
-        .with("--transcript", [out.join("transcript.json")])
-        .with("--manifest", [out.join("manifest.json")])
-        .with("--vkey", [out.join("authority.vkey")])
-        .with("--plan", [plan])
-        .run()
 }
 
 /// `None` unless the verifier answers.

@@ -235,6 +235,23 @@ pub(crate) fn assert_refused<T>(outcome: Result<T>, reason: &str) -> Error {
     error
 }
 
+/// Asserts that a command does not come as far as a key split.
+pub(crate) struct NoSplit;
+
+impl crate::KeySplitter for NoSplit {
+    fn split(&self, _: &Path, _: crate::GuidedSplit, _: bool) -> Result {
+        panic!("a split has begun")
+    }
+
+    fn finish(&self, _: &Path, _: bool) -> Result {
+        panic!("the old keys are wiped")
+    }
+
+    fn is_finished(&self, _: &Path) -> Result<bool> {
+        Ok(false)
+    }
+}
+
 /// Runs an operation, and stops it after `limit` steps. Returns the steps that it has taken.
 pub(crate) fn run_at_most<S: Copy + PartialEq>(
     limit: usize,

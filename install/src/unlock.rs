@@ -7,7 +7,7 @@ use base::plural::pluralise;
 use base::{Error, Result};
 use ceremony::answers::remove_request;
 use ceremony::keys::sharefile::ShareFileName;
-use ceremony::unlock::by_email;
+use ceremony::unlock::{HolderCheckpointStore, by_email};
 use cli_support::Instance;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::terminal_io;
@@ -15,6 +15,7 @@ use operator_protocol::operator::{AuthorityState, StatusReport};
 use operator_protocol::temporary_holder;
 use quorum::AuthorityId;
 
+use crate::facts;
 use crate::steps::DtaSubprocess;
 
 /// A holder's key file, with the file of its passphrase.
@@ -86,7 +87,7 @@ impl GuidedUnlock<'_> {
                         .with("--share", [share])
                 }
                 // The operator need not repeat the flag while the request is out.
-                None if self.is_remote || request.exists() => {
+                None if self.is_remote || facts::exists(&request)? => {
                     by_email::unlock(self.socket, &request)?;
                     continue;
                 }
@@ -104,11 +105,11 @@ impl GuidedUnlock<'_> {
 
     fn forget_log(&self, key: &Path) -> Result {
         if let Some(authority) = self.new_log {
-            // It fails for a holder who has seen no log. After any other failure, the unlock names the cause.
-            DtaSubprocess::new("holder forget-log")?
-                .with("--holder-key", [key])
-                .with("--authority", [authority.to_string()])
-                .run_quietly()?;
+            let store = HolderCheckpointStore::for_key(key, None);
+            let mut seen = store.load()?;
+            if seen.forget_log(authority).is_some() {
+                store.save(&seen)?;
+            }
         }
         Ok(())
     }

@@ -71,7 +71,7 @@ impl<'a> PlanFile<'a> {
     }
 
     /// A notice for people who compare hashes, if an editor has re-saved the file.
-    pub(crate) fn notice(&self) -> Option<String> {
+    pub fn notice(&self) -> Option<String> {
         let tidied = self.tidied();
         (tidied.text != self.text).then(|| format!(
             "This file has Windows line endings, a byte-order mark or stray spaces, which change its hash. Without \
@@ -142,7 +142,7 @@ impl<'a> PlanFile<'a> {
 }
 
 /// Prints warnings about a plan that is otherwise valid.
-pub(crate) fn print_notices(notices: &[String]) {
+pub fn print_notices(notices: &[String]) {
     for notice in notices {
         print_wrapped("note: ", notice);
     }

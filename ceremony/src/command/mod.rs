@@ -11,7 +11,8 @@ use base::Result;
 use crate::{admin, change, drill, holder, init, recover, rehearse, restore};
 
 pub use answer::{AnswerArgs, run_answer};
-pub use plan::print_plan_draft;
+pub use plan::{print_checked_plan, print_plan_draft};
+pub use verify::verify_records;
 
 /// `dta ceremony ...`
 #[derive(Debug, clap::Subcommand)]

@@ -210,10 +210,8 @@ pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
         let _: StatusReport = args.socket.call(OperatorOp::ReshareCheck { plan })?;
     }
 
-    let mut notices = plan.notices();
-    notices.extend(plugin_notices(&plan)?);
-
     if is_json() {
+        let notices = [plan.notices(), plugin_notices(&plan)?].concat();
         let size = |set: &HolderSetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
         return print_json(&json!({
             "plan": plan.hash.to_string(),
@@ -231,9 +229,15 @@ pub(crate) fn run_check(args: CheckPlanArgs) -> Result {
         }));
     }
 
-    step_log::print_step("", &format!("{}: no mistakes", args.plan.display()));
+    print_checked_plan(&args.plan, &plan)
+}
+
+/// Shows the plan that was read from `file`, with its fingerprint.
+pub fn print_checked_plan(file: &Path, plan: &CeremonyPlan) -> Result {
+    let notices = [plan.notices(), plugin_notices(plan)?].concat();
+    step_log::print_step("", &format!("{}: no mistakes", file.display()));
     print_notices(&notices);
-    screens::print(&summary(&plan));
+    screens::print(&summary(plan));
     Ok(())
 }
 

@@ -64,7 +64,7 @@ pub struct VerifyTranscriptArgs {
 pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
     let all = match (&args.transcript, &args.plan) {
         (Some(transcript), Some(plan)) => {
-            let verified = verify_files(&args, transcript, plan)?;
+            let verified = verify_files(transcript, plan, &args.manifests, args.vkey.as_deref())?;
             if is_json() {
                 return print_json(&verified.to_json());
             }
@@ -110,22 +110,32 @@ pub(crate) fn run_verify(args: VerifyTranscriptArgs) -> Result {
     Ok(())
 }
 
+/// Verifies the records that an initial key ceremony or a recovery has written to `out`, and prints what they prove.
+pub fn verify_records(out: &Path, plan: &Path, show_fingerprints: bool) -> Result {
+    let manifests = [out.join("manifest.json")];
+    let vkey = out.join("authority.vkey");
+    verify_files(&out.join("transcript.json"), plan, &manifests, Some(&vkey))?
+        .print(!show_fingerprints);
+    Ok(())
+}
+
 fn verify_files(
-    args: &VerifyTranscriptArgs,
     path: &Path,
     plan: &Path,
+    manifests: &[PathBuf],
+    vkey: Option<&Path>,
 ) -> Result<VerifiedTranscript> {
     let plan = PlanFile::read(plan)?;
     let transcript = read_text(path)?;
     let plan = plan.matching_transcript(&transcript).any_plan(is_json())?;
-    let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
+    let manifests = manifests.iter().map(|path| read(path, read_manifests));
     let manifests = manifests.collect::<Result<Vec<_>>>()?.concat();
 
     let read_key = |path| {
         let text = base::text::tidy_and_trim(&files::read_text(path, MAX_DOCUMENT_LEN)?);
         VerifierKey::from_file(&text).map_err(|error| invalid_document(path, &error))
     };
-    let verifier = args.vkey.as_deref().map(read_key).transpose()?;
+    let verifier = vkey.map(read_key).transpose()?;
 
     let documents = SuppliedDocuments {
         plan: &plan,

@@ -11,6 +11,7 @@ use client::config::DtaPins;
 use client::{ClientError, DtaError};
 
 use super::TRIAL_WARNING;
+use crate::facts;
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps;
@@ -22,7 +23,7 @@ pub(super) struct ReceivedAnswer {
 }
 
 pub(super) fn load_request(instance: &Instance) -> Result<CustomerRegistrationRequest> {
-    if !instance.etc(REQUEST_FILE).exists() {
+    if !facts::exists(&instance.etc(REQUEST_FILE))? {
         return Err(usage(format!(
             "{} contains no request",
             instance.config_dir().display()

@@ -16,13 +16,12 @@ use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{Config, LoginClusterStatus, VerifierStatus, call_verifier};
 use server_support::process::run_blocking;
-use tempfile::NamedTempFile;
 
 use super::answers::{self, ReceivedAnswer};
 use super::{new_keys, suspect_devices};
 use crate::backup;
 use crate::login_selector::LoginSelector;
-use crate::steps::{DtaSubprocess, print_heading, private_copy};
+use crate::steps::{print_heading, private_copy};
 
 /// What an answer says about a D-TA itself, and not about the login's keys there.
 const ENDPOINT_KEYS: [&str; 5] = [
@@ -83,13 +82,32 @@ pub struct LoginChangeArgs {
     which: LoginSelector,
 }
 
-pub(super) fn change(args: &LoginChangeArgs) -> Result {
+/// `dta request split`, which the program has beside its other commands for customers. `config` is a `customer.toml`.
+pub trait KeySplitter {
+    /// Begins or resumes a split, and replaces the configuration.
+    fn split(&self, config: &Path, change: GuidedSplit, no_wait: bool) -> Result;
+    /// Has the members wipe their old keys, without asking.
+    fn finish(&self, config: &Path, no_wait: bool) -> Result;
+    /// Whether the journal of the last split says that it is finished.
+    fn is_finished(&self, config: &Path) -> Result<bool>;
+}
+
+/// How a login service's group is to change.
+pub struct GuidedSplit {
+    pub threshold: u8,
+    /// The answer files of the new members.
+    pub answers: Vec<PathBuf>,
+    pub leaving: Vec<String>,
+    pub server_share: PathBuf,
+}
+
+pub(super) fn change(args: &LoginChangeArgs, splitter: &dyn KeySplitter) -> Result {
     let instance = args.which.for_change()?;
     if let Some(first) = &args.from {
         return new_keys::take_from(&instance, first, args.yes);
     }
-    if let Some(key_change) = new_keys::find_key_change(&instance, args)? {
-        return new_keys::change(&instance, key_change, args);
+    if new_keys::is_meant(&instance, args)? {
+        return new_keys::change(&instance, args, splitter);
     }
     if args.stolen || args.recovery_key.is_some() {
         return Err(
@@ -98,7 +116,7 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
         );
     }
 
-    let change = MembershipChange::new(&instance, args.no_wait)?;
+    let change = MembershipChange::new(&instance, splitter, args.no_wait)?;
     let pinned = change.load_pins()?;
     let answers = answers::read(&instance, &args.answers)?;
     let (old, new): (Vec<_>, Vec<_>) =
@@ -170,7 +188,7 @@ pub(super) fn change(args: &LoginChangeArgs) -> Result {
     print_heading(3, 4, "the login service");
     change.activate()?;
 
-    if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
+    if splits || moved.is_empty() && in_force.is_some() && !change.is_finished()? {
         print_heading(4, 4, "finishing the split");
         // This run has not shown the split, and `dta request split` may have made it.
         if !splits {
@@ -230,16 +248,22 @@ fn is_section_of(authority: Option<&str>, dta: &DtaPins) -> bool {
 /// The steps of a change, which `dta login start` takes too.
 pub(super) struct MembershipChange<'a> {
     instance: &'a Instance,
+    splitter: &'a dyn KeySplitter,
     config: Config,
     no_wait: bool,
 }
 
 impl<'a> MembershipChange<'a> {
-    pub(super) fn new(instance: &'a Instance, no_wait: bool) -> Result<Self> {
+    pub(super) fn new(
+        instance: &'a Instance,
+        splitter: &'a dyn KeySplitter,
+        no_wait: bool,
+    ) -> Result<Self> {
         let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
         call_verifier::<VerifierStatus>(&config, &LoginOperatorRequest::Status)?;
         Ok(Self {
             instance,
+            splitter,
             config,
             no_wait,
         })
@@ -343,15 +367,6 @@ impl<'a> MembershipChange<'a> {
         Ok(base::files::replace_like(file, text.as_bytes(), file)?)
     }
 
-    fn split_command(&self, subcommand: &str) -> Result<DtaSubprocess> {
-        let split = DtaSubprocess::new(subcommand)?.with("--config", [&self.config.customer]);
-        Ok(if self.no_wait {
-            split.arg("--no-wait")
-        } else {
-            split
-        })
-    }
-
     pub(super) fn split(
         &self,
         added: &[&ReceivedAnswer],
@@ -362,22 +377,13 @@ impl<'a> MembershipChange<'a> {
             .iter()
             .map(|one| private_copy(&one.answer.to_armour()));
         let added = added.collect::<Result<Vec<_>>>()?;
-        let before = std::fs::read(&self.config.customer).ok();
-        let split = || {
-            self.split_command("request split")?
-                .with("--threshold", [threshold.to_string()])
-                .with("--add", added.iter().map(NamedTempFile::path))
-                .with("--remove", leaving)
-                .with("--server-share", [&self.config.server_share])
-                .run_or_wait()
+        let change = GuidedSplit {
+            threshold,
+            answers: added.iter().map(|copy| copy.path().to_owned()).collect(),
+            leaving: leaving.to_vec(),
+            server_share: self.config.server_share.clone(),
         };
-
-        split()?;
-        // The first run has only completed the record of a split that was killed at its very end.
-        match std::fs::read(&self.config.customer).ok() == before {
-            true => split(),
-            false => Ok(()),
-        }
+        (self.splitter).split(&self.config.customer, change, self.no_wait)
     }
 
     /// Reloads the verifier and creates a backup, because earlier backups pin keys that the finish wipes.
@@ -424,11 +430,8 @@ impl<'a> MembershipChange<'a> {
         Ok(())
     }
 
-    /// Whether the journal of the last split says that it is finished.
-    pub(super) fn is_finished(&self) -> bool {
-        let record = std::fs::read(self.config.customer.with_added_extension("split"));
-        let record = serde_json::from_slice::<serde_json::Value>(&record.unwrap_or_default());
-        record.is_ok_and(|record| record["is_finished"] == true)
+    pub(super) fn is_finished(&self) -> Result<bool> {
+        self.splitter.is_finished(&self.config.customer)
     }
 
     /// Asks before the finish of a split that this run has not shown.
@@ -444,9 +447,7 @@ impl<'a> MembershipChange<'a> {
     /// wipe them.
     pub(super) fn finish(&self) -> Result {
         self.ensure_off_site_backup()?;
-        self.split_command("request split --finish --yes")?
-            .non_interactive()
-            .run_or_wait()
+        self.splitter.finish(&self.config.customer, self.no_wait)
     }
 
     fn print_summary(&self) -> Result {
@@ -473,12 +474,13 @@ impl<'a> MembershipChange<'a> {
 mod tests {
     use super::*;
     use crate::backup::testing::add_login_set;
-    use crate::testing::{TestMachine, assert_refused};
+    use crate::testing::{NoSplit, TestMachine, assert_refused};
 
     fn membership_change(instance: &Instance) -> MembershipChange<'_> {
         MembershipChange {
             instance,
             config: Config::read(&instance.config_file(ServerRole::Verifier)).unwrap(),
+            splitter: &NoSplit,
             no_wait: true,
         }
     }
@@ -521,7 +523,7 @@ mod tests {
         let machine = TestMachine::with_login_files();
         for flag in ["--stolen", "--recovery-key ~/key"] {
             machine.assert_refuses("apply only to a key rotation", || {
-                change(&machine.args(flag))
+                change(&machine.args(flag), &NoSplit)
             });
         }
     }

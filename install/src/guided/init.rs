@@ -582,7 +582,7 @@ impl<'a> GuidedInit<'a> {
 
     fn verify_records(&self, show_fingerprints: bool) -> Result {
         let plan = self.genesis_plan()?;
-        steps::verify_records(&self.out, &plan, show_fingerprints)?;
+        ceremony::command::verify_records(&self.out, &plan, show_fingerprints)?;
 
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !facts::exists(&self.instance.etc(VKEY_FILE))? {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use wire::keys::SigningKey;
 
 use super::suspect_devices::SuspectDevices;
+use crate::facts;
 use crate::registration::CustomerRegistrationRequest;
 use crate::setup::key_set;
 
@@ -107,7 +108,7 @@ impl KeyChangeRecord {
 
     fn read_in(directory: &Path) -> Result<Option<Self>> {
         let file = directory.join(FILE);
-        if !file.exists() {
+        if !facts::exists(&file)? {
             return Ok(None);
         }
 
@@ -144,6 +145,11 @@ impl KeyChangeRecord {
         change.save(instance).map(|()| change)
     }
 
+    pub(super) fn agree(&mut self, instance: &Instance, agreed: &ConfirmedKeyChange) -> Result {
+        self.agreed = Some(agreed.clone());
+        self.save(instance)
+    }
+
     pub(super) fn save(&self, instance: &Instance) -> Result {
         let text = serde_json::to_vec_pretty(self).map_err(failed)?;
         Ok(files::replace(
@@ -172,17 +178,16 @@ impl KeyChangeRecord {
         key.filter(|key| self.is_request_key(key))
     }
 
-    pub(super) fn is_pending(&self, instance: &Instance) -> bool {
-        self.pending_key(instance).is_some() && !self.is_in_force(instance)
+    pub(super) fn is_pending(&self, instance: &Instance) -> Result<bool> {
+        Ok(self.pending_key(instance).is_some() && !self.is_in_force(instance)?)
     }
 
     /// Whether the instance's files name the new keys.
-    pub(super) fn is_in_force(&self, instance: &Instance) -> bool {
-        let config = Config::read(&instance.config_file(ServerRole::Verifier)).ok();
-        let pinned = config.and_then(|config| client::Config::load(&config.customer).ok());
-        pinned
-            .and_then(|it| it.key)
-            .is_some_and(|key| self.is_request_key(&key))
+    pub(super) fn is_in_force(&self, instance: &Instance) -> Result<bool> {
+        let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
+        let pinned =
+            client::Config::load(&config.customer).map_err(client::failure::from_config_error)?;
+        Ok(pinned.key.is_some_and(|key| self.is_request_key(&key)))
     }
 
     /// Whether the first sign of a compromise is later than the request, so that the attacker may have copied its key

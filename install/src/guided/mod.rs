@@ -2,8 +2,8 @@
 //! `dta customer accept` and `dta login start`. A further D-TA is added in the same way, with `dta login change` and
 //! `dta customer join`. So are new keys, with `dta login request --new-keys`.
 //!
-//! Each command looks at what exists and does the rest, so it can be stopped and run again. Its steps are the commands of
-//! the manual, and it shows them as it runs them, or records them in a [step log](cli_support::step_log).
+//! Each command looks at what exists and does the rest, so it can be stopped and run again. It shows its steps, or records
+//! them in a [step log](cli_support::step_log).
 
 mod accept;
 mod answers;
@@ -27,6 +27,7 @@ use base::files::{self, FileVisibility};
 use operator_protocol::armour::{ArmourKind, MAX_ARMOUR_LEN};
 
 pub use accept::{CustomerAcceptArgs, accept};
+pub use change::{GuidedSplit, KeySplitter};
 pub use init::{GuidedInitArgs, initialise};
 pub use join::{JoinAndWaitArgs, join};
 pub use key_change_record::untracked_old_customers;
@@ -45,11 +46,11 @@ pub enum GuidedLoginCommand {
     AcceptLog(LoginAcceptLogArgs),
 }
 
-pub fn run_login(command: GuidedLoginCommand) -> Result {
+pub fn run_login(command: GuidedLoginCommand, splitter: &dyn KeySplitter) -> Result {
     match command {
         GuidedLoginCommand::Request(args) => request::request(&args),
-        GuidedLoginCommand::Start(mut args) => start::start(&mut args),
-        GuidedLoginCommand::Change(args) => change::change(&args),
+        GuidedLoginCommand::Start(mut args) => start::start(&mut args, splitter),
+        GuidedLoginCommand::Change(args) => change::change(&args, splitter),
         GuidedLoginCommand::AcceptLog(args) => accept_for_login(&args),
     }
 }

@@ -1,13 +1,12 @@
 //! Drafts and confirms the plan of an initial key ceremony or a recovery: who unlocks, who can recover, and who
 //! approves.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
 use base::files::{self, FileVisibility};
-use ceremony::cli::plan_file::{PlanFile, read_approvals, read_public_files};
+use ceremony::cli::plan_file::{PlanFile, print_notices, read_approvals, read_public_files};
 use ceremony::cli::{current_set_plan, records};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
@@ -23,6 +22,7 @@ use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
 use operator_protocol::records::RECORDS_DIR;
 use quorum::{HolderKey, HolderSet, Manifest, ManifestChain, SetKind};
 
+use crate::facts;
 use crate::setup_args::flag_or_prompt;
 use crate::steps::DtaSubprocess;
 
@@ -174,9 +174,10 @@ impl CeremonyPlanner<'_> {
             })?;
         }
 
-        let text = fs::read(self.file).ok();
+        let file = PlanFile::read(self.file)?;
         terminal_io::mirror_until_prompt(!self.yes);
-        DtaSubprocess::new("ceremony check")?.arg(self.file).run()?;
+        print_notices(file.notice().as_slice());
+        ceremony::command::print_checked_plan(self.file, &file.plan(false)?)?;
         let approvals = self.collect_approvals()?;
 
         let (question, again, for_others) = match self.recovery {
@@ -215,7 +216,7 @@ impl CeremonyPlanner<'_> {
         )?;
 
         // The ceremony reads the file again, and the question may have been open for long.
-        if fs::read(self.file).ok() != text {
+        if PlanFile::read(self.file)?.text != file.text {
             return Err(conflict(format!("{shown} has changed since it was shown"))
                 .remedy_is(format!("run {again} to review the changed plan")));
         }
@@ -223,7 +224,7 @@ impl CeremonyPlanner<'_> {
     }
 
     pub(crate) fn write_unless_exists(&self) -> Result {
-        if self.file.exists() {
+        if facts::exists(self.file)? {
             return self.ensure_flags_match_plan(
                 "remove the plan file. To use the existing plan instead, omit the flags that specify holders or approvers",
             ).map(drop);
@@ -489,9 +490,9 @@ impl CeremonyPlanner<'_> {
             match typed.parse::<HolderName>() {
                 _ if typed.is_empty() && !end.is_empty() => return Ok(people),
                 _ if typed.is_empty() => {}
-                Ok(name) if !typed.contains('.') && !Path::new(&typed).is_file() => {
+                Ok(name) if !typed.contains('.') && !facts::is_file(Path::new(&typed))? => {
                     let public = public_path(Path::new(""), &name);
-                    let question = match public.exists() {
+                    let question = match facts::exists(&public)? {
                         true => format!("{} already exists. Use that key?", public.display()),
                         false => format!("Generate a key for {name} on this machine?"),
                     };
@@ -524,7 +525,7 @@ impl CeremonyPlanner<'_> {
     /// Generates a holder's key unless an earlier run has done so, and returns the public file.
     fn new_holder(&self, name: &HolderName, passphrase: Option<&PathBuf>) -> Result<PathBuf> {
         let public = public_path(Path::new(""), name);
-        if public.exists() {
+        if facts::exists(&public)? {
             let note = format!("{name} uses the existing key in {}.", public.display());
             print_wrapped("note: ", &note);
         } else {

@@ -18,6 +18,7 @@ use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::ArmourOutput;
 use super::key_change_record::KeyChangeRecord;
+use crate::facts;
 use crate::login_selector::{LoginSelector, REQUEST_FILE};
 use crate::registration::CustomerRegistrationRequest;
 use crate::remove::leftovers::{self, SetupCommand};
@@ -83,7 +84,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
 
     let file = instance.etc(REQUEST_FILE);
     let is_set_up = instance.has_role(ServerRole::Verifier);
-    let earlier = match (file.exists(), is_set_up) {
+    let earlier = match (facts::exists(&file)?, is_set_up) {
         (true, _) => Some(steps::read_armoured(
             &file,
             CustomerRegistrationRequest::from_armour,
@@ -160,8 +161,9 @@ fn request_new_keys(
     args: &LoginRequestArgs,
 ) -> Result<CustomerRegistrationRequest> {
     let last = KeyChangeRecord::read(instance)?;
-    if instance.etc(OLD_KEYS_FILE).exists()
-        && last.as_ref().is_some_and(|last| last.is_in_force(instance))
+    if facts::exists(&instance.etc(OLD_KEYS_FILE))?
+        && let Some(last) = &last
+        && last.is_in_force(instance)?
     {
         return Err(conflict("the last key rotation is not finished")
             .remedy_is("finish it with `dta login change`, and then run this command again"));
@@ -184,7 +186,7 @@ fn request_new_keys(
         .saturating_add(1);
 
     if let Some(last) = last
-        && last.is_pending(instance)
+        && last.is_pending(instance)?
         && is_as_asked(&last.request)
         && !last.may_be_stolen(steps::login_status(instance).as_ref())
     {
@@ -192,7 +194,7 @@ fn request_new_keys(
         return Ok(last.request);
     }
 
-    let in_use = if instance.etc(REQUEST_FILE).exists() {
+    let in_use = if facts::exists(&instance.etc(REQUEST_FILE))? {
         steps::read_armoured(
             &instance.etc(REQUEST_FILE),
             CustomerRegistrationRequest::from_armour,

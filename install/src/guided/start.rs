@@ -21,7 +21,9 @@ use login_server::verifier::{self, Config};
 use server_support::backup_stamps::BackupStampFile;
 
 use super::answers::{self, ReceivedAnswer, name_and_address};
-use super::change::{MembershipChange, describe_threshold, has_endpoint_changed, majority};
+use super::change::{
+    KeySplitter, MembershipChange, describe_threshold, has_endpoint_changed, majority,
+};
 use crate::backup::{self, CopyToArgs, recovery_key};
 use crate::doctor::FindingLevel;
 use crate::facts;
@@ -91,7 +93,7 @@ pub struct LoginStartArgs {
     which: LoginSelector,
 }
 
-pub(super) fn start(args: &mut LoginStartArgs) -> Result {
+pub(super) fn start(args: &mut LoginStartArgs, splitter: &dyn KeySplitter) -> Result {
     args.listener.is_guided = true;
     let instance = args.which.find_requested()?;
     leftovers::ensure_none(&instance, SetupCommand::Login)?;
@@ -175,7 +177,10 @@ pub(super) fn start(args: &mut LoginStartArgs) -> Result {
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
     let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    changed |= form_group(&instance, args)?;
+    changed |= form_group(
+        &MembershipChange::new(&instance, splitter, args.no_wait)?,
+        args,
+    )?;
 
     print_heading(4, 4, "the first administrator");
     let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
@@ -249,8 +254,7 @@ fn ensure_recovery_key(instance: &Instance, args: &LoginStartArgs) -> Result {
 
 /// Offers a group if there are three D-TAs or more, or goes on with one that an earlier run has begun. Returns whether it
 /// has done either.
-fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result<bool> {
-    let change = MembershipChange::new(instance, args.no_wait)?;
+fn form_group(change: &MembershipChange<'_>, args: &LoginStartArgs) -> Result<bool> {
     let pinned = change.load_pins()?;
     let parties = pinned.dtas.len();
     let in_force = pinned.together.group().map(|it| it.threshold());
@@ -262,7 +266,7 @@ fn form_group(instance: &Instance, args: &LoginStartArgs) -> Result<bool> {
             ))
             .remedy_is(format!("run `dta login change --threshold {given}`")));
         }
-        (_, Some(_)) if change.is_finished() => return Ok(false),
+        (_, Some(_)) if change.is_finished()? => return Ok(false),
         (Some(_), Some(_)) => {
             change.activate()?;
             MembershipChange::confirm_finish(args.yes)?;
@@ -520,7 +524,7 @@ fn print_summary(
 mod tests {
     use super::*;
     use crate::login_selector::REQUEST_FILE;
-    use crate::testing::{TestMachine, signing_key};
+    use crate::testing::{NoSplit, TestMachine, signing_key};
 
     /// Writes a request of the login service, the answers `1` and `2` of two D-TAs, and an answer to another request.
     fn write_answers(machine: &TestMachine) {
@@ -550,12 +554,12 @@ mod tests {
             // All checks pass.
             ("~/1 ~/2", "pass --admin"),
         ] {
-            machine.assert_refuses(refusal, || start(&mut machine.args(line)));
+            machine.assert_refuses(refusal, || start(&mut machine.args(line), &NoSplit));
         }
 
         machine.write("var/lib/dta-login/login/login.db", "");
         machine.assert_refuses("has left files here", || {
-            start(&mut machine.args("~/1 ~/2"))
+            start(&mut machine.args("~/1 ~/2"), &NoSplit)
         });
     }
 
@@ -565,7 +569,10 @@ mod tests {
         write_answers(&machine);
         // A console at the service's own address ends a run that has passed the pins.
         let run = |answers: &str| {
-            start(&mut machine.args(&format!("{answers} --console https://{}", machine.address)))
+            start(
+                &mut machine.args(&format!("{answers} --console https://{}", machine.address)),
+                &NoSplit,
+            )
         };
         machine.assert_refuses("the console must not share", || run("~/1 --single-dta"));
         machine.assert_refuses("was set up without that D-TA dta-2", || run("~/1 ~/2"));

@@ -10,17 +10,19 @@ use cli_support::output::is_json;
 use cli_support::settings::{self, ensure_same_file_content};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
+use client::failure;
 use login::{BackupTrust, LoginDatabase, NewerRestrictions};
 use login_server::verifier::health::NotServingReason;
 use login_server::verifier::{self, LoadedVerifierConfig, database};
 use serde_json::json;
+use server_support::process::run_blocking;
 
 use super::args::PostgresArgs;
 use super::progress::{LoginFacts, LoginStep, next_for_login};
 use super::{InstanceRestore, config_files, print_losses};
 use crate::setup::login::{DATABASE_CA, DATABASE_PASSWORD, create_directories};
-use crate::steps::{self, DtaSubprocess, print_heading};
-use crate::{accept_log, facts};
+use crate::steps::{self, print_heading};
+use crate::{accept_log, customer_client, facts};
 
 const NEW_DATABASE_HINT: &str = "For a new database, pass what has changed: --database, --database-password-file or --database-ca-file";
 
@@ -317,12 +319,20 @@ impl InstanceRestore<'_> {
     /// Syncs a group's revocations, because the backup does not know which ones a member still lacks.
     fn sync_group(&self, loaded: &LoadedVerifierConfig) -> Result {
         let customer = &loaded.config.customer;
-        if client::Config::load(customer).is_ok_and(|it| it.together.group().is_some()) {
-            let sync =
-                DtaSubprocess::new("request revocations --sync")?.with("--config", [customer]);
-            if sync.output().is_err() {
-                print_wrapped("warning: ", "run that command again once all D-TAs answer.");
-            }
+        let pinned = client::Config::load(customer).map_err(failure::from_config_error)?;
+        if pinned.together.group().is_none() {
+            return Ok(());
+        }
+
+        let client = customer_client::connect(pinned, customer)?;
+        let answers = run_blocking(client.sync_revocations(client::MAX_SYNCED))?;
+        let answers = answers.map_err(failure::from_client_error);
+        if let Err(error) = answers.and_then(failure::ensure_synced) {
+            let warning = format!(
+                "{error}. Run `dta request revocations --sync --config {}` once all D-TAs answer.",
+                base::paths::shell_quote(customer)
+            );
+            print_wrapped("warning: ", &warning);
         }
         Ok(())
     }

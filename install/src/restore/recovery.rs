@@ -16,7 +16,7 @@ use crate::backup::VKEY_FILE;
 use crate::facts;
 use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
 use crate::setup_args::{existing_file, flag_or_prompt};
-use crate::steps::{self, DtaSubprocess};
+use crate::steps::DtaSubprocess;
 use crate::unlock::find_share_file;
 
 const PINS: RequiredInput = RequiredInput {
@@ -178,7 +178,7 @@ impl DtaRestore<'_> {
                 .remedy_is("run this command in the directory in which the recovery was held"));
         }
 
-        steps::verify_records(&records, &self.plan_file(), true)?;
+        ceremony::command::verify_records(&records, &self.plan_file(), true)?;
 
         let installed = self.instance.etc(VKEY_FILE);
         self.save_original(&installed)?;

@@ -14,6 +14,7 @@ use super::key_set::LoginKeySet;
 use super::login::{PortalSetup, TrustedProxies, create_directories, machine_settings};
 use super::monitoring::MonitorArgs;
 use super::outbound_proxy;
+use crate::facts;
 use crate::setup_args::SetupArgs;
 
 pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Result {
@@ -79,7 +80,7 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
 fn trusted_proxies(instance: &Instance, args: &SetupArgs, first: &Path) -> Result<TrustedProxies> {
     let named = TrustedProxies::named_by(&args.login);
     let file = first.join("portal.toml");
-    if !named.proxies.is_empty() || !file.exists() {
+    if !named.proxies.is_empty() || !facts::exists(&file)? {
         return Ok(named);
     }
 

@@ -15,6 +15,8 @@ use cli_support::{Instance, ServerRole, VERIFIER_USER, settings};
 use login_server::verifier::{Config, LoadedVerifierConfig};
 use toml_edit::DocumentMut;
 
+use crate::facts;
+
 /// In a login's directory, while a change is not finished: the files of the old keys, one name a line.
 pub(crate) const OLD_KEYS_FILE: &str = "old-keys";
 const CUSTOMER: &str = "customer.toml";
@@ -159,7 +161,7 @@ pub(crate) fn delete_old(instance: &Instance) -> Result {
         .filter(is_old)
     {
         if real_path(low_level::parent_directory(&file)) == real_path(&instance.config_dir())
-            && !file.is_symlink()
+            && !facts::is_symlink(&file)?
         {
             fs::remove_file(&file).map_err(create_error(&file))?;
         } else {
@@ -202,7 +204,7 @@ fn list_as_old(instance: &Instance, old: Vec<PathBuf>) -> Result {
 
 fn read_old_key_list(instance: &Instance) -> Result<Vec<String>> {
     let list = instance.etc(OLD_KEYS_FILE);
-    if !list.exists() {
+    if !facts::exists(&list)? {
         return Ok(Vec::new());
     }
     let text = files::read_text(&list, MAX_FILE_LEN)?;

@@ -22,9 +22,9 @@ use zeroize::Zeroizing;
 use self::login::LoginSetup;
 use self::monitoring::MonitorArgs;
 use super::certificate::ServiceFile;
-use super::doctor;
 use super::remove::leftovers::{self, SetupCommand};
 use super::setup_args::{DtaSetupArgs, DtaSetupInputs, ListenArgs, SetupArgs};
+use super::{doctor, facts};
 
 pub fn setup(args: SetupArgs) -> Result {
     let instance = |kind: InstanceKind| -> Result<Instance> {
@@ -88,7 +88,7 @@ pub(crate) fn set_up_dta(
 
     match &inputs.pin {
         // Root loads the module as this file's owner, so a ceremony meets what the service will meet.
-        Some(pin) if !pin_file.exists() => {
+        Some(pin) if !facts::exists(&pin_file)? => {
             instance.write_file(&pin_file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?
         }
         Some(_) => {}

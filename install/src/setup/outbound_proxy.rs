@@ -11,6 +11,8 @@ use cli_support::{Instance, VERIFIER_USER};
 use client::outbound::{OutboundProxy, PASSWORD_FILE, SETTINGS_FILE, read_password};
 use login::settings::Origin;
 
+use crate::facts;
+
 /// The shell's proxy, if it carries the calls to one of these D-TAs. A proxy that root uses only for other hosts is
 /// ignored.
 pub(crate) fn from_shell(customer: &client::Config) -> Option<OutboundProxy> {
@@ -34,7 +36,8 @@ pub(super) fn write_settings(
     issuer: &Origin,
 ) -> Result {
     let file = instance.etc(SETTINGS_FILE);
-    let Some(proxy) = proxy.filter(|_| !file.exists()) else {
+    let has_file = facts::exists(&file)?;
+    let Some(proxy) = proxy.filter(|_| !has_file) else {
         return Ok(());
     };
     let url = proxy.url().ok_or_else(|| {

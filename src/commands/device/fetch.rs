@@ -18,7 +18,7 @@ pub(super) struct ShareFetcher<'a> {
 impl<'a> ShareFetcher<'a> {
     /// Reads the configuration; nothing is sent yet.
     pub(super) fn open(config: &Path, key: &'a MasterKeyArgs) -> Result<Self> {
-        let client = crate::commands::request::connect::open(config)?;
+        let client = install::customer_client::open(config)?;
         Ok(Self { client, key })
     }
 

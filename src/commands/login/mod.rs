@@ -83,7 +83,9 @@ pub(crate) enum LoginCommand {
 
 pub(crate) fn run_login(command: LoginCommand) -> Result {
     match command {
-        LoginCommand::Guided(command) => install::run_login(command),
+        LoginCommand::Guided(command) => {
+            install::run_login(command, &super::request::key_split::LoginKeySplitter)
+        }
         LoginCommand::Clean {
             from,
             to,

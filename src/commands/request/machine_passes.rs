@@ -104,7 +104,7 @@ struct MachineShare {
 type PendingRenewals = HashMap<IdentityHex, Vec<(MachineName, MachineShare)>>;
 
 pub(crate) fn run(args: &MachinePassArgs) -> Result {
-    let client = super::connect::open(&args.config)?;
+    let client = install::customer_client::open(&args.config)?;
     let privileges = |needs| run_blocking(fetch_privileges(&client, needs))?;
     match &args.command {
         MachineSubcommand::Public(key) => {

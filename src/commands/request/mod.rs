@@ -5,11 +5,10 @@
 
 pub mod bulk_permits;
 mod check_pins;
-pub(crate) mod connect;
 pub(crate) mod failure;
 mod identity;
 mod key_pair;
-mod key_split;
+pub(crate) mod key_split;
 mod log_check;
 pub(crate) mod machine_passes;
 mod output;
@@ -144,7 +143,7 @@ impl DtaSelectionArgs {
     }
 
     fn client(&self) -> Result<Client> {
-        connect::open(self.config())
+        install::customer_client::open(self.config())
     }
 }
 

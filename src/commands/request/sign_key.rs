@@ -9,7 +9,7 @@ use cli_support::output::{is_json, print_json};
 use client::{Config, RequestRecord, RequestRecordStore};
 use wire::key_request::SignedKeyRequest;
 
-use super::{DtaSelectionArgs, connect, failure};
+use super::{DtaSelectionArgs, failure};
 use crate::customer_keys::KeyRequestArgs;
 
 /// `dta request sign-key`
@@ -76,7 +76,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
     }
 
     // Without a note, the login service would take this request for an attacker's.
-    if let Some(login) = connect::find_local_login(args.target.config()) {
+    if let Some(login) = install::customer_client::find_local_login(args.target.config()) {
         for (_, _, SignedKeyRequest { request, keyid, .. }) in &requests {
             let note = RequestRecord::of_key_order(request.authority, keyid, Hex(request.hash()));
             if let Err(why) = login.write(&note) {

@@ -12,6 +12,7 @@ use wire::keys::SigningKey;
 
 use super::REQUEST_COMMAND;
 use crate::backup::recovery_key;
+use crate::facts;
 use crate::guided::answers::ReceivedAnswer;
 use crate::guided::change::LoginChangeArgs;
 use crate::guided::key_change_record::KeyChangeRecord;
@@ -239,7 +240,7 @@ fn new_recovery_key(
     };
 
     // An interrupted run has made the file. One that the operator has not named may be from before a restore.
-    let is_from_before = key_change.agreed.is_none() && file.is_file();
+    let is_from_before = key_change.agreed.is_none() && facts::is_file(&file)?;
     if is_from_before && (args.recovery_key.is_none() || recovery_key::is_in_use(instance, &file)?)
     {
         return Err(

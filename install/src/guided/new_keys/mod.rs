@@ -1,13 +1,14 @@
 //! `dta login change` with answers to `dta login request --new-keys`: the login becomes a new customer of its D-TAs.
 //!
 //! No customer gains a signing key, so no approver or holder is needed. The old master key stays only to check the PINs
-//! of devices that have not moved yet. Each step looks at what exists, so the command can be stopped and run again.
+//! of devices that have not moved yet.
 //!
-//! This file puts the steps in order.
+//! `progress` decides which step is next, and this file carries it out.
 
 mod checks;
 mod key_set_builder;
 mod other_machine;
+mod progress;
 mod screens;
 
 use base::error::{conflict, failed, waiting};
@@ -29,14 +30,16 @@ use wire::api::CustomerStatus;
 use self::checks::{CheckedKeyChange, check_key_change};
 use self::key_set_builder::KeySetBuilder;
 pub(super) use self::other_machine::take_from;
+use self::progress::{KeyChangeFacts, KeyChangeStep};
 use self::screens::{print_consequences, print_next_steps, print_summary};
 use super::answers::{self, ReceivedAnswer};
-use super::change::{LoginChangeArgs, MembershipChange};
+use super::change::{KeySplitter, LoginChangeArgs, MembershipChange};
 use super::key_change_record::{
     ConfirmedKeyChange, KeyChangeRecord, PENDING_KEY_FILE, UnsuspendedCustomer,
 };
 use super::suspect_devices::{self, BreakInCleanup, SuspectDevices};
 use crate::backup::{self, recovery_key};
+use crate::facts;
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::RegistrationAnswer;
 use crate::setup::key_set::{self, OLD_KEYS_FILE};
@@ -48,18 +51,15 @@ const DAYS_TO_MOVE_AFTER_THEFT: u32 = 14;
 const MAX_CLOCK_SKEW: Seconds = 5 * MINUTE;
 const STEPS: usize = 4;
 
-/// The change of keys that this command begins, resumes or repeats. `None` if it is an ordinary change of D-TAs.
-pub(super) fn find_key_change(
-    instance: &Instance,
-    args: &LoginChangeArgs,
-) -> Result<Option<KeyChangeRecord>> {
+/// Whether this command begins, resumes or repeats a change of keys, and is no ordinary change of D-TAs.
+pub(super) fn is_meant(instance: &Instance, args: &LoginChangeArgs) -> Result<bool> {
     let Some(key_change) = KeyChangeRecord::read(instance)? else {
-        return Ok(None);
+        return Ok(false);
     };
     let (command, answers_request) = hash_command(args, &key_change)?;
 
-    let is_meant = match &key_change.agreed {
-        Some(agreed) if key_change.is_in_force(instance) => {
+    Ok(match &key_change.agreed {
+        Some(agreed) if key_change.is_in_force(instance)? => {
             let is_bare =
                 args.answers.is_empty() && args.remove.is_empty() && args.threshold.is_none();
             let is_repeated = command == agreed.command;
@@ -74,8 +74,7 @@ pub(super) fn find_key_change(
             is_repeated || names_the_theft || !agreed.is_finished
         }
         _ => answers_request,
-    };
-    Ok(is_meant.then_some(key_change))
+    })
 }
 
 /// A hash of what the command asks for, and whether one of its answers is to the request for new keys.
@@ -97,93 +96,131 @@ fn hash_command(args: &LoginChangeArgs, key_change: &KeyChangeRecord) -> Result<
 
 pub(super) fn change(
     instance: &Instance,
-    mut key_change: KeyChangeRecord,
     args: &LoginChangeArgs,
+    splitter: &dyn KeySplitter,
 ) -> Result {
-    let mut agreed = match key_change.agreed.clone() {
-        Some(agreed) if key_change.is_in_force(instance) => agreed,
-        _ => switch_keys(instance, &mut key_change, args)?,
+    let next = |done: &[_]| next_step(instance, args, done);
+    let act = |step| act(instance, args, splitter, step);
+    steps::run_until(KeyChangeStep::Finish, next, act)
+}
+
+fn read_files(instance: &Instance) -> Result<(KeyChangeRecord, Config)> {
+    let record = KeyChangeRecord::read(instance)?;
+    let record = record.ok_or_else(|| failed("the record of the request for new keys is gone"))?;
+    Ok((
+        record,
+        Config::read(&instance.config_file(ServerRole::Verifier))?,
+    ))
+}
+
+fn was_stolen(config: &Config) -> bool {
+    config.previous.as_ref().is_some_and(|old| old.new_pin)
+}
+
+fn next_step(
+    instance: &Instance,
+    args: &LoginChangeArgs,
+    done: &[KeyChangeStep],
+) -> Result<KeyChangeStep> {
+    let (record, config) = read_files(instance)?;
+    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let facts = KeyChangeFacts {
+        is_in_force: record.is_in_force(instance)?,
+        was_stolen: was_stolen(&config),
+        has_old_keys: facts::exists(&instance.etc(OLD_KEYS_FILE))?,
+        is_group: pinned.together.group().is_some(),
     };
+    progress::next(record.agreed.as_ref(), &facts, args, done)
+}
+
+fn act(
+    instance: &Instance,
+    args: &LoginChangeArgs,
+    splitter: &dyn KeySplitter,
+    step: KeyChangeStep,
+) -> Result {
+    let (mut record, config) = read_files(instance)?;
+    let membership = || MembershipChange::new(instance, splitter, args.no_wait);
+
+    match (step, record.agreed.clone()) {
+        (KeyChangeStep::SwitchKeys, _) | (_, None) => {
+            switch_keys(instance, &mut record, &config, args)
+        }
+        (KeyChangeStep::TidyFiles, Some(agreed)) => tidy_files(instance, &record, &agreed),
+        (KeyChangeStep::ReviewTheft, Some(mut agreed)) => {
+            revoke_after_the_change(&config, &mut agreed, args)?;
+            record.agree(instance, &agreed)
+        }
+        (KeyChangeStep::RekeyDatabase, Some(agreed)) => {
+            print_heading(3, STEPS, "the database");
+            reload_and_wait(instance, &config)?;
+            let suspects = agreed.suspects(&config);
+            suspects.iter().try_for_each(SuspectDevices::revoke)?;
+            suspects.iter().try_for_each(SuspectDevices::report)
+        }
+        (KeyChangeStep::DeleteOldKeys, Some(agreed)) => delete_old_keys(instance, &config, &agreed),
+        (KeyChangeStep::AcknowledgeAlarm, Some(agreed)) => {
+            acknowledge_alarm(&config, &record.request.signing_key()?.keyid(), &agreed)
+        }
+        (KeyChangeStep::SplitKey, Some(agreed)) => {
+            // The split may wait for holders for days.
+            backup::create_and_try_copy(instance, InstanceKind::Login)?;
+            print_next_steps(&config, &agreed)?;
+            let threshold = agreed
+                .threshold
+                .expect("only a threshold calls for a split");
+            membership()?.split(&[], &[], threshold)
+        }
+        (KeyChangeStep::FinishSplit, Some(_)) => {
+            let change = membership()?;
+            change.activate()?;
+            change.finish()
+        }
+        (KeyChangeStep::Finish, Some(mut agreed)) => {
+            print_heading(4, STEPS, "the backup");
+            agreed.is_finished = true;
+            record.agree(instance, &agreed)?;
+            if !backup::is_current(instance, InstanceKind::Login) {
+                backup::create_and_try_copy(instance, InstanceKind::Login)?;
+            }
+            print_summary(instance, &config, &agreed)?;
+            membership()?.ensure_off_site_backup()
+        }
+    }
+}
+
+fn tidy_files(
+    instance: &Instance,
+    record: &KeyChangeRecord,
+    agreed: &ConfirmedKeyChange,
+) -> Result {
     key_set::finalise(instance)?;
-
-    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
-    if args.stolen && !was_stolen {
-        return Err(conflict(
-            "these keys are in effect already, so --stolen can no longer be applied",
-        )
-        .remedy_is(format!("request new keys with `{REQUEST_COMMAND}`")));
-    }
-
-    // The operator may learn after the first run that the theft was earlier.
-    let is_settled = agreed
-        .stolen_since
-        .is_some_and(|known| args.since.is_none_or(|since| since == known));
-    if was_stolen && !is_settled {
-        revoke_after_the_change(&config, &mut agreed, args)?;
-        key_change.agreed = Some(agreed.clone());
-        key_change.save(instance)?;
-    }
-
-    print_heading(3, STEPS, "the database");
     // After the change, the login may have asked for more days of permits.
     if !agreed.is_finished {
-        let request = key_change.request.to_armour();
+        let request = record.request.to_armour();
         files::replace(
             &instance.etc(REQUEST_FILE),
             request.as_bytes(),
             FileVisibility::Public,
         )?;
     }
-    low_level::remove_if_exists(&instance.etc(PENDING_KEY_FILE))
-        .map_err(create_error(&instance.etc(PENDING_KEY_FILE)))?;
+    let pending = instance.etc(PENDING_KEY_FILE);
+    low_level::remove_if_exists(&pending).map_err(create_error(&pending))
+}
 
-    reload_and_wait(instance, &config)?;
-    if let Some(suspects) = agreed.suspects(&config) {
-        suspects.revoke()?;
-        suspects.report()?;
-    }
+fn delete_old_keys(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChange) -> Result {
+    // Without the old keys, the login cannot see who else uses them.
+    let unwatched = agreed.to_suspend.iter().map(UnsuspendedCustomer::name);
+    call_verifier::<()>(
+        config,
+        &LoginOperatorRequest::AwaitSuspension(unwatched.collect()),
+    )?;
 
-    if instance.etc(OLD_KEYS_FILE).exists() {
-        // Without the old keys, the login cannot see who else uses them.
-        let unwatched = agreed.to_suspend.iter().map(UnsuspendedCustomer::name);
-        call_verifier::<()>(
-            &config,
-            &LoginOperatorRequest::AwaitSuspension(unwatched.collect()),
-        )?;
-
-        // Earlier copies of the database open only with the old keys.
-        backup::create_and_try_copy(instance, InstanceKind::Login)?;
-        key_set::delete_old(instance)?;
-        terminal_io::print_line("The old private keys were deleted. They remain in that backup.");
-    }
-
-    call_verifier::<()>(&config, &LoginOperatorRequest::Reload)?;
-    let in_use = key_change.request.signing_key()?.keyid();
-    acknowledge_alarm(&config, &in_use, was_stolen && !agreed.is_finished, &agreed)?;
-
-    print_heading(4, STEPS, "the backup");
-    let change = MembershipChange::new(instance, args.no_wait)?;
-    if let Some(threshold) = agreed.threshold.filter(|_| !agreed.is_finished) {
-        if change.load_pins()?.together.group().is_none() {
-            // The split may wait for holders for days.
-            backup::create_and_try_copy(instance, InstanceKind::Login)?;
-            print_next_steps(&config, &agreed)?;
-            change.split(&[], &[], threshold)?;
-        }
-        change.activate()?;
-        change.finish()?;
-    }
-
-    agreed.is_finished = true;
-    key_change.agreed = Some(agreed.clone());
-    key_change.save(instance)?;
-
-    if !backup::is_current(instance, InstanceKind::Login) {
-        backup::create_and_try_copy(instance, InstanceKind::Login)?;
-    }
-    print_summary(instance, &config, &agreed)?;
-    change.ensure_off_site_backup()
+    // Earlier copies of the database open only with the old keys.
+    backup::create_and_try_copy(instance, InstanceKind::Login)?;
+    key_set::delete_old(instance)?;
+    terminal_io::print_line("The old private keys were deleted. They remain in that backup.");
+    Ok(())
 }
 
 /// Takes a new time for the theft once the new keys are in effect, and cleans up until the time of their change.
@@ -213,14 +250,13 @@ fn revoke_after_the_change(
     cleanup.iter().try_for_each(BreakInCleanup::run)
 }
 
-/// Checks the answers, asks the operator, and writes the new keys into the instance's files.
 fn switch_keys(
     instance: &Instance,
     key_change: &mut KeyChangeRecord,
+    config: &Config,
     args: &LoginChangeArgs,
-) -> Result<ConfirmedKeyChange> {
-    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    let status: VerifierStatus = call_verifier(&config, &LoginOperatorRequest::Status)?;
+) -> Result {
+    let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
     let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
     let CheckedKeyChange {
@@ -229,7 +265,7 @@ fn switch_keys(
         threshold,
         recovery_key,
     } = check_key_change(
-        instance, key_change, args, &config, &status, &pinned, &answers,
+        instance, key_change, args, config, &status, &pinned, &answers,
     )?;
 
     terminal_io::mirror_until_prompt(!args.yes);
@@ -238,14 +274,14 @@ fn switch_keys(
     for name in &args.remove {
         terminal_io::print_line(&format!("{name} will be removed."));
     }
-    print_consequences(&config, &status, is_stolen, threshold);
+    print_consequences(config, &status, is_stolen, threshold);
     print_wrapped("note: ", &key_change.key_age_note(instance));
 
     let stolen_since = is_stolen
         .then(|| suspect_devices::ask_theft_time(args))
         .transpose()?;
     let suspects = stolen_since.map(|since| SuspectDevices {
-        config: &config,
+        config,
         since,
         has_new_keys: false,
     });
@@ -266,11 +302,11 @@ fn switch_keys(
         keyid: key.verifying_key().keyid(),
         made: key_change.made - MAX_CLOCK_SKEW,
     };
-    call_verifier::<()>(&config, &expect_key)?;
+    call_verifier::<()>(config, &expect_key)?;
 
     let keys = KeySetBuilder {
         instance,
-        config: &config,
+        config,
         number: key_change.number,
     };
     let keys = keys.build(key, &pinned, &answers, is_stolen)?;
@@ -293,8 +329,7 @@ fn switch_keys(
         agreed_at: Some(now()),
         is_finished: false,
     };
-    key_change.agreed = Some(agreed.clone());
-    key_change.save(instance)?;
+    key_change.agree(instance, &agreed)?;
 
     // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
     cleanup.iter().try_for_each(BreakInCleanup::run)?;
@@ -309,7 +344,7 @@ fn switch_keys(
         "{} now lists the new keys.",
         instance.config_file(ServerRole::Verifier).display()
     ));
-    Ok(agreed)
+    Ok(())
 }
 
 fn days_to_move(is_stolen: bool) -> u32 {
@@ -378,12 +413,9 @@ fn reload_and_wait(instance: &Instance, config: &Config) -> Result {
 }
 
 /// Acknowledges what was done with the old keys, if this change resolves that alarm.
-fn acknowledge_alarm(
-    config: &Config,
-    in_use: &str,
-    answers_a_theft: bool,
-    agreed: &ConfirmedKeyChange,
-) -> Result {
+fn acknowledge_alarm(config: &Config, in_use: &str, agreed: &ConfirmedKeyChange) -> Result {
+    let answers_a_theft = was_stolen(config) && !agreed.is_finished;
+    call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
     let findings = status.logs.findings;
 

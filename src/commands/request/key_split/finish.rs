@@ -1,7 +1,7 @@
 //! `dta request split --finish`: shows which keys the members will wipe, and asks first if they are in use.
 
-use base::Result;
 use base::time::unix_seconds;
+use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -26,7 +26,12 @@ struct WipedKey {
     old: SupersededKey,
 }
 
-pub(super) async fn finish(args: &SplitArgs, files: &SplitFiles) -> Result {
+pub(super) struct FinishedSplit {
+    hash: Hash,
+    wiped: Vec<WipedKey>,
+}
+
+pub(super) async fn finish(args: &SplitArgs, files: &SplitFiles) -> Result<FinishedSplit> {
     let client = files.connect(&files.read()?)?;
     // The members can stand in for a journal that is lost or damaged.
     let mut newest = files.load_journal().unwrap_or_default();
@@ -69,17 +74,26 @@ pub(super) async fn finish(args: &SplitArgs, files: &SplitFiles) -> Result {
         files.save(journal)?;
     }
 
-    if is_json() {
-        return print_json(&json!({ "split": hash, "state": "finished", "wiped": wiped }));
+    Ok(FinishedSplit { hash, wiped })
+}
+
+impl FinishedSplit {
+    pub(super) fn print(&self, files: &SplitFiles) -> Result {
+        if is_json() {
+            return print_json(
+                &json!({ "split": self.hash, "state": "finished", "wiped": self.wiped }),
+            );
+        }
+        let old = files.old_config_path();
+        print_wrapped(
+            "",
+            &format!(
+                "The split is finished, and {} no longer works.",
+                old.display()
+            ),
+        );
+        Ok(())
     }
-    print_wrapped(
-        "",
-        &format!(
-            "The split is finished, and {} no longer works.",
-            files.old_config_path().display()
-        ),
-    );
-    Ok(())
 }
 
 /// Prints and returns the keys that will be wiped, as far as their members name them.

@@ -121,7 +121,7 @@ pub(super) struct SplitFiles {
 impl SplitFiles {
     /// The client for a text that stands in for the configuration.
     pub(super) fn connect(&self, text: &str) -> Result<client::Client> {
-        crate::commands::request::connect::connect(self.parse(text)?, &self.config)
+        install::customer_client::connect(self.parse(text)?, &self.config)
     }
 
     /// Locks the directory, because both files are replaced while the lock is held.
@@ -168,7 +168,7 @@ impl SplitFiles {
 
     pub(super) fn load_journal(&self) -> Result<Option<SplitJournal>> {
         let path = self.journal_path();
-        if !path.exists() {
+        if matches!(path.try_exists(), Ok(false)) {
             return Ok(None);
         }
 
@@ -196,6 +196,18 @@ impl SplitFiles {
             &base::json::canonical(journal),
             FileVisibility::Public,
         )?)
+    }
+
+    /// Records that the configuration is replaced, if a split was killed just before it could.
+    pub(super) fn complete_journal(&self) -> Result {
+        if let Some(mut journal) = self.load_journal()?
+            && !journal.is_written
+            && !journal.readies.is_empty()
+            && journal.new_config()? == self.read()?
+        {
+            self.replace_config(&mut journal)?;
+        }
+        Ok(())
     }
 
     /// Replaces the configuration, and keeps the old one. May be repeated after a crash at any point.

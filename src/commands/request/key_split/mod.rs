@@ -9,14 +9,15 @@ mod finish;
 mod journal;
 mod progress;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use base::Result;
 use base::error::conflict;
+use base::{Hash, Result};
 use cli_support::fingerprint;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
 use client::key_split::SplitCoordinator;
+use install::{GuidedSplit, KeySplitter};
 use serde_json::json;
 
 use self::draft::SplitDraft;
@@ -33,7 +34,7 @@ use super::run_blocking;
 /// command again with --finish.
 ///
 /// Without options it renews the threshold shares of a group, or resumes a split that was interrupted.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta request split --threshold 2 --new\n  \
     dta request split --threshold 2 --add west.toml --server-share server.share\n  \
@@ -104,23 +105,11 @@ fn parse_name_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
 
 pub(super) fn run(args: &SplitArgs) -> Result {
     let files = SplitFiles::lock(cli_support::customer_config(args.config.as_deref()))?;
-    match args.finish {
-        true => run_blocking(finish(args, &files))?,
-        false => run_blocking(split(args, &files))?,
-    }
-}
-
-async fn split(args: &SplitArgs, files: &SplitFiles) -> Result {
-    let mut journal = begin_or_resume(args, files).await?;
-    let hash = journal.order.hash();
-    if journal.readies.is_empty() {
-        for line in journal.describe() {
-            print_progress(&line);
-        }
-        distribute_shares(&SplitProgress { args, hash }, &mut journal, files).await?;
+    if args.finish {
+        return run_blocking(finish(args, &files))?.and_then(|it| it.print(&files));
     }
 
-    files.replace_config(&mut journal)?;
+    let hash = run_blocking(split(args, &files))??;
     if is_json() {
         return print_json(
             &json!({ "split": hash, "words": fingerprint::from_hash(&hash.0), "state": "written" }),
@@ -134,6 +123,59 @@ async fn split(args: &SplitArgs, files: &SplitFiles) -> Result {
     );
     print_wrapped("", &next);
     Ok(())
+}
+
+/// The splits of `dta login start` and `dta login change`.
+pub(crate) struct LoginKeySplitter;
+
+impl KeySplitter for LoginKeySplitter {
+    fn split(&self, config: &Path, change: GuidedSplit, no_wait: bool) -> Result {
+        let files = SplitFiles::lock(config)?;
+        // The change is meant for the configuration as it is, so a split that has written that is not the one to resume.
+        files.complete_journal()?;
+
+        let args = SplitArgs {
+            wish: GroupChangeArgs {
+                threshold: Some(change.threshold),
+                add: change.answers,
+                remove: change.leaving,
+                ..GroupChangeArgs::default()
+            },
+            server_share: Some(change.server_share),
+            no_wait,
+            ..SplitArgs::default()
+        };
+        run_blocking(split(&args, &files))?.map(drop)
+    }
+
+    fn finish(&self, config: &Path, no_wait: bool) -> Result {
+        let args = SplitArgs {
+            yes: true,
+            no_wait,
+            ..SplitArgs::default()
+        };
+        run_blocking(finish(&args, &SplitFiles::lock(config)?))?.map(drop)
+    }
+
+    fn is_finished(&self, config: &Path) -> Result<bool> {
+        let journal = SplitFiles::lock(config)?.load_journal().map_err(|error| {
+            error.remedy_is("repair or remove that file; the members can stand in for it")
+        })?;
+        Ok(journal.is_some_and(|it| it.is_finished))
+    }
+}
+
+/// Begins or resumes a split, and replaces the configuration. Returns the split's hash.
+async fn split(args: &SplitArgs, files: &SplitFiles) -> Result<Hash> {
+    let mut journal = begin_or_resume(args, files).await?;
+    let hash = journal.order.hash();
+    if journal.readies.is_empty() {
+        for line in journal.describe() {
+            print_progress(&line);
+        }
+        distribute_shares(&SplitProgress { args, hash }, &mut journal, files).await?;
+    }
+    files.replace_config(&mut journal).map(|()| hash)
 }
 
 /// Runs the rounds until every member has its threshold share.

@@ -22,7 +22,7 @@ use serde_json::json;
 use self::reconcile::CustomerLogStatement;
 pub(super) use self::saved_state::DeclaredKeys;
 use self::saved_state::{LogCheckProgress, LogProgressFile};
-use super::{DtaSelectionArgs, connect, failure, run_blocking};
+use super::{DtaSelectionArgs, failure, run_blocking};
 
 /// How far back a first run reads, unless a key was declared earlier.
 const FIRST_RUN_DAYS: u64 = 7;
@@ -80,9 +80,9 @@ pub(super) fn run(args: &LogCheckArgs) -> Result {
         ));
     }
 
-    let client = connect::connect(config, path)?;
+    let client = install::customer_client::connect(config, path)?;
     // The login service has its request records in its database, and compares the log with them by itself.
-    let is_of_login = connect::find_local_login(path).is_some();
+    let is_of_login = install::customer_client::find_local_login(path).is_some();
     if let Some(keyid) = &args.declare {
         if is_of_login {
             return Err(usage(

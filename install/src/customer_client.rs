@@ -10,7 +10,7 @@ use client::{Client, Config, RequestRecord, RequestRecordFiles, RequestRecordSto
 use login_server::verifier::CommandRequestRecorder;
 
 /// The client for the `customer.toml` at `path`.
-pub(crate) fn open(path: &Path) -> Result<Client> {
+pub fn open(path: &Path) -> Result<Client> {
     connect(
         Config::load(path).map_err(failure::from_config_error)?,
         path,
@@ -18,7 +18,7 @@ pub(crate) fn open(path: &Path) -> Result<Client> {
 }
 
 /// The client for a configuration that was made from the file at `path`.
-pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
+pub fn connect(config: Config, path: &Path) -> Result<Client> {
     login_server::http_client::use_proxy_beside(path);
     let notebook: Box<dyn RequestRecordStore> = match find_local_login(path) {
         Some(login) => Box::new(login),
@@ -40,7 +40,7 @@ pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
 }
 
 /// The login on this machine whose signing key that `customer.toml` is taken to use.
-pub(super) fn find_local_login(customer: &Path) -> Option<CommandRequestRecorder> {
+pub fn find_local_login(customer: &Path) -> Option<CommandRequestRecorder> {
     let installed = Instance::all(Path::new("/"))
         .unwrap_or_default()
         .into_iter();
