@@ -74,7 +74,7 @@ needs "the right to create a PID namespace (CAP_SYS_ADMIN)" 'unshare --pid --for
 
 needs "user namespaces" 'unshare --map-root-user --mount mount -t tmpfs none /tmp' \
   'test(/^log_verification::customers::.*(a_full_disk|a_read_only_directory)/)' \
-  without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder a_removal_empties_a_mount_point_ \
+  without_softhsm2_dev_ trusts_the_systems_cas_ _package_works_from_an_empty_folder a_removal_leaves_a_mounted_ \
   only_a_dtas_full_state_disk_
 
 needs "iproute2, and a namespace with its own /proc and IPv6" \

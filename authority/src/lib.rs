@@ -91,7 +91,6 @@ use self::unlock::vault::KeyringVault;
 
 pub use self::config::Config;
 pub use self::hsm_reclaim::reclaim_stopped;
-pub use self::registry::used_key_versions::KEY_VERSIONS_FILE;
 pub use self::serve::metrics::NEEDED_FILES;
 pub use self::startup::{sha256_of, sha256_of_file};
 

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use cli_support::instance_files::entries;
+use cli_support::instance_files::{entries, may_exist};
 use cli_support::settings::is_same_socket;
 use cli_support::{Instance, ServerRole};
 use operator_protocol::operator::{HsmStatus, StatusReport};
@@ -183,7 +183,7 @@ impl HsmServiceConfig {
 
     /// `None` for a PIN that only systemd can hand out.
     pub(crate) fn pin_file(&self) -> Option<PathBuf> {
-        Some(PathBuf::from(self.config.pin_file.to_string())).filter(|file| file.exists())
+        Some(PathBuf::from(self.config.pin_file.to_string())).filter(|file| may_exist(file))
     }
 
     fn is_softhsm(&self) -> bool {
@@ -192,8 +192,8 @@ impl HsmServiceConfig {
 
     /// The directory of a SoftHSM2 token that `dta setup` has made.
     pub(crate) fn token_directory(&self) -> Option<PathBuf> {
-        let has_own_token = self.is_softhsm() && self.instance.etc("softhsm2.conf").exists();
-        Some(self.instance.softhsm_dir()).filter(|tokens| has_own_token && tokens.exists())
+        let has_own_token = self.is_softhsm() && may_exist(&self.instance.etc("softhsm2.conf"));
+        Some(self.instance.softhsm_dir()).filter(|tokens| has_own_token && may_exist(tokens))
     }
 }
 

@@ -39,7 +39,7 @@ mod unlock;
 pub use accept_log::{CustomerAcceptLogArgs, accept_log};
 pub use certificate::{CertificateCommand, proxy_ca, run_certificate};
 pub use dev::{DevArgs, dev};
-pub use doctor::{DoctorArgs, doctor};
+pub use doctor::{DoctorArgs, doctor, ensure_dta_healthy};
 pub use guided::{
     CustomerAcceptArgs, GuidedInitArgs, GuidedLoginCommand, GuidedSplit, JoinAndWaitArgs,
     KeySplitter, accept, initialise, join, run_login, untracked_old_customers,
@@ -47,7 +47,7 @@ pub use guided::{
 pub use hsm_library::{Denial, is_library_probe, parse_denials, serve_library_probe};
 pub use ping::{PingArgs, ping};
 pub use reclaim::{HsmReclaimArgs, reclaim};
-pub use remove::{RemovalRecord, RemoveArgs, remove};
+pub use remove::{RemoveArgs, remove};
 pub use restore::{RestoreArgs, restore};
 pub use setup::setup;
 pub use setup_args::SetupArgs;

@@ -2,6 +2,7 @@
 
 use base::Result;
 use base::error::usage;
+use cli_support::instance_files::may_exist;
 use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login::settings::Origin;
 
@@ -33,7 +34,7 @@ impl LoginSelector {
 
     /// A login that has made its request, for writing.
     pub(crate) fn find_requested(&self) -> Result<Instance> {
-        self.existing_or_new(|instance| instance.etc(REQUEST_FILE).exists())
+        self.existing_or_new(|instance| may_exist(&instance.etc(REQUEST_FILE)))
     }
 
     /// The login that is to make a request, for writing. An `issuer` that no login has means a new login.

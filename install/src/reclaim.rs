@@ -98,7 +98,9 @@ fn reclaim_stopped(file: &Path) -> Result<HsmOwnershipReclaimReply> {
         None => file.with_file_name("hsm.toml"),
     };
     let child = match HsmClient::connect(&config.hsm_socket) {
-        Err(HsmError::NotRunning { .. }) if hsm_config.exists() => Some(spawn_hsm(&hsm_config)?),
+        Err(HsmError::NotRunning { .. }) if base::files::exists(&hsm_config)? => {
+            Some(spawn_hsm(&hsm_config)?)
+        }
         _ => None,
     };
     if let Some(child) = &child {

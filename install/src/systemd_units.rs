@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cli_support::instance_files::may_exist;
+
 /// Unit directories. Later ones override earlier ones.
 const UNIT_DIRS: [&str; 4] = [
     "lib/systemd/system",
@@ -23,12 +25,9 @@ pub(crate) fn values(root: &Path, unit: &str, key: &str) -> Vec<String> {
     let mut files = BTreeMap::new();
     for name in template.as_deref().into_iter().chain([unit]) {
         for directory in UNIT_DIRS.map(|directory| root.join(directory)) {
-            files.extend(
-                directory
-                    .join(name)
-                    .exists()
-                    .then(|| (Default::default(), directory.join(name))),
-            );
+            if may_exist(&directory.join(name)) {
+                files.insert(Default::default(), directory.join(name));
+            }
             let drop_ins = std::fs::read_dir(directory.join(format!("{name}.d")))
                 .into_iter()
                 .flatten()

@@ -278,7 +278,7 @@ pub(crate) fn run_at_most<S: Copy + PartialEq>(
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut found = BTreeMap::new();
     for path in entries(directory).unwrap_or_default() {
-        if !path.is_symlink() {
+        if path.read_link().is_err() {
             found.extend(contents(&path));
         }
         let content = fs::read(&path).ok();

@@ -1,12 +1,12 @@
 //! `dta status` and `dta lock`.
 
-use base::degraded::FindingLevel;
 use base::plural::pluralise;
-use base::{Error, ExitKind, Result};
+use base::{Error, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io;
+use install::ensure_dta_healthy;
 use operator_protocol::operator::{
     AuditLogState, AuthorityState, DrillStatus, HsmHealth, HsmState, KeyPendingDestruction,
     NotIssuingReason, OpenDrillReport, OperatorOp, StatusReport,
@@ -69,7 +69,7 @@ fn run_status(socket: &OperatorSocketArgs) -> Result {
         print!("{}", describe(&report));
     }
 
-    ensure_healthy(&report, &socket.instance.command_suffix())
+    ensure_dta_healthy(&report, &socket.instance.command_suffix())
 }
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {
@@ -246,82 +246,6 @@ fn describe_pending_destruction(pending: &KeyPendingDestruction) -> String {
     )
 }
 
-/// Fails with the most urgent problem that affects issuing or the next unlock, if any. `instance` names the D-TA in a
-/// suggested command.
-fn ensure_healthy(report: &StatusReport, instance: &str) -> Result {
-    let failed =
-        |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
-    let hsm_remedy = report.hsm_remedy.as_deref();
-
-    if let Some(blocked) = report
-        .not_issuing_reason()
-        .filter(|one| *one != NotIssuingReason::Sealed)
-    {
-        // The HSM signs the checkpoints.
-        let of_hsm = hsm_remedy.filter(|_| blocked == NotIssuingReason::Unsigned);
-        let exit = match blocked {
-            NotIssuingReason::HsmTaken => ExitKind::Hsm,
-            _ => ExitKind::AuditBlocked,
-        };
-        return failed(
-            exit,
-            &format!("{}, so nothing is issued", blocked.description()),
-            of_hsm.unwrap_or(blocked.remedy()),
-        );
-    }
-
-    if report.hsm == HsmState::Unavailable {
-        let what = if report.must_keep_running {
-            "the authority is issuing, but could not be unlocked again"
-        } else {
-            "the HSM is not responding with the expected key"
-        };
-        return failed(
-            ExitKind::Hsm,
-            what,
-            hsm_remedy
-                .unwrap_or("check `dta hsm` and its token; the authority reconnects automatically"),
-        );
-    }
-
-    let mut degraded = report.degraded.iter();
-    if let Some(failure) = degraded.find(|one| one.level == FindingLevel::Fail) {
-        let mut spares = report.spares();
-        let exit = match report.state {
-            // A sealed authority keeps its exit code, although an unlock is not the remedy.
-            AuthorityState::Sealed | AuthorityState::Unlocking => ExitKind::Sealed,
-            _ if spares.any(|spare| spare.state == HsmHealth::Unusable) => ExitKind::Hsm,
-            AuthorityState::Unlocked => ExitKind::Refused,
-        };
-        return failed(exit, &failure.message(), &failure.remedy);
-    }
-
-    match report.state {
-        AuthorityState::Unlocked => Ok(()),
-        AuthorityState::Unlocking if report.accepted.len() >= usize::from(report.set.m) => failed(
-            ExitKind::Sealed,
-            "the authority has enough shares, but its last unlock has failed",
-            &format!(
-                "fix the cause, which the authority's log has, and repeat `dta unlock{instance}` with any holder, or \
-                 `dta unlock{instance} --remote-holders`"
-            ),
-        ),
-        AuthorityState::Sealed | AuthorityState::Unlocking => {
-            let missing = usize::from(report.set.m).saturating_sub(report.accepted.len());
-            failed(
-                ExitKind::Sealed,
-                "the authority is sealed",
-                &format!(
-                    "have {missing} more of the {} run `dta unlock{instance}` here, or ask them with \
-                     `dta unlock{instance} --remote-holders`{}",
-                    pluralise(report.set.n, "holder"),
-                    report.practice_restore_caveat()
-                ),
-            )
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -428,19 +352,20 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(ensure_healthy(&status, "").is_ok());
+        assert!(ensure_dta_healthy(&status, "").is_ok());
     }
 
     #[test]
     fn a_blocked_log_comes_before_an_absent_hsm_and_that_before_the_seal() {
         let mut status = report(AuthorityState::Sealed);
-        let said = |status: &StatusReport| format!("{:?}", ensure_healthy(status, "").unwrap_err());
+        let said =
+            |status: &StatusReport| format!("{:?}", ensure_dta_healthy(status, "").unwrap_err());
         assert!(said(&status).contains("Sealed"));
         status.hsm = HsmState::Unavailable;
         assert!(said(&status).contains("Hsm"));
         status.audit.state = AuditLogState::Blocked;
         assert!(said(&status).contains("AuditBlocked"));
-        assert!(ensure_healthy(&report(AuthorityState::Unlocked), "").is_ok());
+        assert!(ensure_dta_healthy(&report(AuthorityState::Unlocked), "").is_ok());
     }
 
     #[test]

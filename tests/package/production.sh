@@ -98,7 +98,7 @@ for line in "${init[@]:4:2}"; do
 done
 for line in "${init[@]:6}"; do
   operate "$line"
-  [ -z "$(on "$name" "find /root /etc /var/lib -name 'dta-removed' -prune -o \( -name '*.holder' -o -name '*.share' \) -print")" ]
+  [ -z "$(on "$name" "find /root /etc /var/lib \( -name '*.holder' -o -name '*.share' \) -print")" ]
 done
 ok "two D-TAs have the access that their library needs, and holders with only the page: $count commands so far"
 

@@ -71,6 +71,6 @@ ending=$(sed -n "/^# [a-z]/ { s/^# //; s/east/west/g; s/acme/login-example/; s/K
 while read -r -u 4 line; do
   typed west "$line" "to retire k1" login-example "to remove it" west >>"$work/ending.log"
 done 4<<<"$ending"
-left=$(on west "find /etc /var/lib/dta* /var/backups -name dta-removed -prune -o -name '*west*' -print; systemctl list-units --plain --no-legend --state active 'dta*'")
+left=$(on west "find /etc /var/lib/dta* /var/backups -name '*.removed-*' -prune -o -name '*west*' -print; systemctl list-units --plain --no-legend --state active 'dta*'")
 [ -z "$left" ]
 ok "the manual's commands end a customer, and then the D-TA"

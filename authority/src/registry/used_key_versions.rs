@@ -15,7 +15,7 @@ use state::{CustomerId, MasterKeyVersion};
 use crate::startup::AuthorityStartError;
 
 /// The one file that the authority adds to those that a ceremony creates in the state directory.
-pub const KEY_VERSIONS_FILE: &str = "key-names.json";
+const KEY_VERSIONS_FILE: &str = "key-names.json";
 /// Room for 200,000 customers with the longest names.
 const MAX_FILE_LEN: u64 = 16 << 20;
 

@@ -266,6 +266,11 @@ pub fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     }
 }
 
+/// False only for a file that is known to be absent. For a caller that goes on to read the file, and so reports an error.
+pub fn may_exist(path: &Path) -> bool {
+    !matches!(files::exists(path), Ok(false))
+}
+
 pub fn required_account(user: &str) -> Result<UnixAccount> {
     UnixAccount::by_name(user)?.ok_or_else(|| missing_error("user", user))
 }

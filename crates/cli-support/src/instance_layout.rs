@@ -14,6 +14,8 @@ pub const VERIFIER_USER: &str = "dta-verifier";
 pub const OFFSITE_BACKUP_USER: &str = "dta-copy";
 /// In an instance's directory: the operator's own program, which copies the backup folder off the machine.
 pub const OFFSITE_BACKUP_COMMAND: &str = "copy-backup";
+/// `dta remove` gives each of an instance's paths a suffix that begins with this text.
+pub const REMOVED_INFIX: &str = ".removed-";
 /// Below the root, every default path of an instance begins with one of these texts.
 pub const PATH_PREFIXES: [&str; 4] = [ETC, "var/lib/dta", "var/backups/dta", "run/dta"];
 
@@ -117,6 +119,7 @@ impl Instance {
         let etc = root.join(ETC);
         let inner = entries(&etc)?;
         let names = inner.iter().filter_map(|path| path.file_name()?.to_str());
+        let names = names.filter(|name| !name.contains(REMOVED_INFIX));
         let names = names.chain(etc.to_str());
         Ok(names.map(|name| Self::at(name, root)).collect())
     }

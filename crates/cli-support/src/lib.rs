@@ -37,6 +37,6 @@ pub use instance_args::{
 };
 pub use instance_layout::{
     Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER, PATH_PREFIXES,
-    VERIFIER_USER,
+    REMOVED_INFIX, VERIFIER_USER,
 };
 pub use server_role::ServerRole;

@@ -221,12 +221,6 @@ fn is_dta_file(file: &Path) -> bool {
     }
 }
 
-/// Whether this is one of the files that a D-TA is known to have in its directory, secret or not.
-pub(crate) fn is_dta_config_file(file: &Path) -> bool {
-    let name = file_name(file);
-    SECRET_FILES.contains(&&*name) || UNIT_FILES.contains(&&*name) || is_dta_file(file)
-}
-
 fn is_world_readable(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| found.mode() & 0o004 != 0)
 }

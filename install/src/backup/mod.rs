@@ -46,7 +46,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::backup_set::BackupSet;
 use self::capture::ADDED_FILES;
-pub(crate) use self::capture::{file_name, is_dta_config_file, real_path};
+pub(crate) use self::capture::{file_name, real_path};
 pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
 pub use self::configuration::ConfigBackup;
@@ -164,31 +164,6 @@ pub(crate) fn log_copy_path(folder: &Path) -> PathBuf {
         true => displaced,
         false => log,
     }
-}
-
-/// Whether a backup or a restore writes an entry of this name to the backup folder.
-pub(crate) fn is_folder_entry(name: &str) -> bool {
-    let path = Path::new(name);
-    let stamps = [
-        BackupStampFile::LastBackup,
-        BackupStampFile::LastOffsiteCopy,
-    ];
-    let others = [
-        AUDIT_DIR,
-        crate::restore::COPY_IN_PROGRESS_FILE,
-        INSTANCE_ID_FILE,
-        OLD_LOGS_DIR,
-        restore_prerequisites::RECORD_FILE,
-        VKEY_FILE,
-    ];
-
-    BackupSet::from_file(path).is_some()
-        || stamps.iter().any(|stamp| stamp.path(Path::new("")) == path)
-        || others.contains(&name)
-        || matches!(name.strip_prefix(LOG_DIR), Some("" | ".new" | ".old"))
-        || name
-            .strip_prefix(EARLIER_PREFIX)
-            .is_some_and(|it| it.parse::<u64>().is_ok())
 }
 
 /// The origin with which a checkpoint or a verifier key begins.

@@ -21,7 +21,6 @@ use server_support::backup_stamps::BackupStampFile;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{BackupSet, MAX_CONFIGURATION_LEN};
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::CustomerRegistrationRequest;
 use crate::steps;
@@ -199,22 +198,6 @@ pub(crate) fn ensure_absent_or_own(instance: &Instance, file: &Path) -> Result {
     .remedy_is(format!(
         "move it elsewhere, so that a new key is generated. To use that key anyway, pass --recovery-key {shown}"
     )))
-}
-
-/// Whether the key in `file` is or was this login service's, even if only its backup folder is left.
-pub(crate) fn belongs_to(instance: &Instance, file: &Path) -> bool {
-    let Ok(key) = read(file) else {
-        return false;
-    };
-    if was_generated_for(instance, file) || is_in_use(instance, file).unwrap_or(false) {
-        return true;
-    }
-
-    let backups = BackupSet::list(&instance.backup_folder(InstanceKind::Login)).unwrap_or_default();
-    backups.iter().map(BackupSet::config_file).any(|backup| {
-        low_level::read_regular(&backup, MAX_CONFIGURATION_LEN)
-            .is_ok_and(|bytes| decrypt(&key, &backup, &bytes).is_ok())
-    })
 }
 
 /// Whether `source` has the key in use, or is where that key was written.

@@ -9,7 +9,7 @@ use base::files::{self, FileVisibility};
 use base::{Error, Result};
 use clap::ValueEnum;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use cli_support::instance_files::{can_read, create_error};
+use cli_support::instance_files::{can_read, create_error, may_exist};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, InstanceArgs, ServerRole};
@@ -391,7 +391,7 @@ fn regression_for_callers(
     };
 
     let worse = old.and_then(|old| new.regression_from(old));
-    if callers.ca_file.exists() {
+    if may_exist(&callers.ca_file) {
         let is_refused = callers.validate(&new.chain).trust != ChainTrust::PrivateCa;
         return worse
             .or_else(|| is_refused.then(|| other_ca(callers.ca_file.display().to_string())));
@@ -486,7 +486,7 @@ impl ValidatedRenewal<'_> {
                 return Ok(false);
             }
             Some(pem) => files::replace(&file, pem.as_bytes(), FileVisibility::Public)?,
-            None if !file.exists() || self.new.trust == ChainTrust::PrivateCa => {
+            None if !files::exists(&file)? || self.new.trust == ChainTrust::PrivateCa => {
                 return Ok(false);
             }
             None => {
@@ -504,10 +504,13 @@ impl ValidatedRenewal<'_> {
         let Self {
             instance, listener, ..
         } = self;
-        let is_ours =
-            |file: &PathBuf| file.parent() == Some(&instance.config_dir()) && !file.is_symlink();
+        let mut are_ours = true;
+        for file in &listener.files {
+            are_ours &= file.parent() == Some(&instance.config_dir())
+                && !files::entry_at(file)?.is_some_and(|found| found.is_symlink());
+        }
         let [chain_file, key_file] = match listener.role {
-            _ if listener.files.iter().all(is_ours) => listener.files.clone(),
+            _ if are_ours => listener.files.clone(),
             ServerRole::Console => ["console.pem", "console.key"].map(|name| instance.etc(name)),
             _ => ["fullchain.pem", "privkey.pem"].map(|name| instance.etc(name)),
         };

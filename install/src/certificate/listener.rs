@@ -36,7 +36,7 @@ impl TlsListenerConfig {
     /// `None` if `directory` does not configure that role, or configures it without TLS.
     pub(crate) fn read(directory: &Path, role: ServerRole) -> Result<Option<Self>> {
         let file = directory.join(role.config_file_name());
-        if !file.exists() {
+        if !base::files::exists(&file)? {
             return Ok(None);
         }
 

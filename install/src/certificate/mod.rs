@@ -11,7 +11,7 @@ use base::error::refused;
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use base::{Error, ExitKind, Result};
-use cli_support::instance_files::{can_read, create_error};
+use cli_support::instance_files::{can_read, create_error, may_exist};
 use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, ServerRole};
 use rustls::pki_types::CertificateDer;
@@ -125,7 +125,7 @@ fn refusal(worse: RenewalRegression) -> Error {
 }
 
 pub(crate) fn recorded_ca(instance: &Instance) -> Option<PathBuf> {
-    Some(instance.etc(CA_FILE)).filter(|file| file.exists())
+    Some(instance.etc(CA_FILE)).filter(|file| may_exist(file))
 }
 
 /// The recorded CA, unless the proxy's certificate has since come from another.

@@ -166,7 +166,7 @@ impl InstanceChecker<'_> {
                 "callers who trust {} accept it",
                 file.file_name().unwrap_or_default().display()
             ),
-            _ if file.exists() => {
+            _ if self.has_file(file) => {
                 let what = format!(
                     "{name} is from {anchor}, so callers who trust {} refuse it",
                     file.display()

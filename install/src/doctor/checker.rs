@@ -8,7 +8,7 @@ use base::Result;
 use base::error::error_chain;
 use cli_support::{Instance, ServerRole};
 
-use super::{DoctorFinding, DoctorTopic, FindingLevel, remedies};
+use super::{DoctorFinding, DoctorTopic, FindingLevel};
 
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -93,8 +93,8 @@ impl InstanceChecker<'_> {
         role: ServerRole,
         read: impl FnOnce(&Path) -> Result<T>,
     ) -> Option<T> {
-        let path =
-            Some(self.directory.join(role.config_file_name())).filter(|path| path.exists())?;
+        let path = Some(self.directory.join(role.config_file_name()))
+            .filter(|path| self.has_file(path))?;
         let config = self.ok_or_record(DoctorTopic::Configuration, read(&path));
         if config.is_some() {
             self.record_ok(DoctorTopic::Configuration, path.display());
@@ -109,6 +109,13 @@ impl InstanceChecker<'_> {
     pub(super) fn has_file(&mut self, path: &Path) -> bool {
         let found = base::files::exists(path).map_err(base::Error::from);
         self.ok_or_record(DoctorTopic::Permissions, found) == Some(true)
+    }
+
+    /// What a suggested command needs in order to mean this instance. A service's own remedies lack it, because a
+    /// service does not know its instance's name.
+    pub(super) fn instance_flag(&self) -> String {
+        let flag = |it: Instance| format!(" --instance {}{}", it.name, it.root_flag());
+        self.instance().map(flag).unwrap_or_default()
     }
 
     pub(super) fn is_being_restored(&self) -> bool {
@@ -143,10 +150,7 @@ impl InstanceChecker<'_> {
         what: impl ToString,
         remedy: impl ToString,
     ) {
-        let remedy = (level != FindingLevel::Ok).then(|| match self.instance() {
-            Some(instance) => remedies::with_instance_name(&instance, &remedy.to_string()),
-            None => remedy.to_string(),
-        });
+        let remedy = (level != FindingLevel::Ok).then(|| remedy.to_string());
         self.findings.push(DoctorFinding {
             dta: self.name.clone(),
             level,

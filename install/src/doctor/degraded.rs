@@ -26,44 +26,33 @@ impl InstanceChecker<'_> {
         }
 
         let reply = monitor.and_then(|address| fetch_from_monitor(address, DEGRADED_PATH));
-        if let Some(Ok(conditions)) =
-            reply.map(|reply| serde_json::from_slice::<Vec<_>>(reply.body().as_ref()))
-        {
-            self.record_degraded(&conditions);
-        }
-    }
-
-    /// For a server of a D-TA, a portal or a console.
-    pub(super) fn record_degraded(&mut self, conditions: &[DegradedReport]) {
-        for report in conditions {
-            let topic = report.kind().map_or(DoctorTopic::Degraded, authority_topic);
-            self.record(report.level, topic, report.message(), &report.remedy);
+        let conditions = reply
+            .and_then(|it| serde_json::from_slice::<Vec<DegradedReport>>(it.body().as_ref()).ok());
+        for report in conditions.unwrap_or_default() {
+            self.record(
+                report.level,
+                DoctorTopic::Degraded,
+                report.message(),
+                &report.remedy,
+            );
         }
     }
 
     pub(super) fn record_verifier_check(&mut self, check: &HealthCheck) {
-        let topic = verifier_topic(&check.topic);
-        let message = check.message();
-
-        // The doctor finds some conditions in the files too, since it also checks a verifier that is stopped.
-        let is_known = self.findings.iter().any(|one| {
-            one.topic == topic && (one.what == message || check.cause.as_ref() == Some(&one.what))
-        });
-        if is_known {
-            return;
-        }
-
         self.record(
             check.level,
-            topic,
-            message,
+            verifier_topic(&check.topic),
+            check.message(),
             check.remedy.as_deref().unwrap_or_default(),
         );
     }
 }
 
 /// Scripts may select a finding by its topic, so a condition keeps the one that it has had.
-fn authority_topic(kind: AuthorityConditionKind) -> DoctorTopic {
+pub(super) fn authority_topic(report: &DegradedReport) -> DoctorTopic {
+    let Some(kind) = report.kind() else {
+        return DoctorTopic::Degraded;
+    };
     match kind {
         AuthorityConditionKind::SpareHsmNotReady
         | AuthorityConditionKind::RemovedHsmHasKeys

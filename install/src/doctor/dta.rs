@@ -6,15 +6,12 @@ use base::time::unix_seconds;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::settings::is_same_socket;
 use cli_support::{InstanceKind, ServerRole};
-use operator_protocol::operator::{NotIssuingReason, StatusReport};
+use operator_protocol::operator::StatusReport;
 use rustix::process::Resource;
 use server_support::config::load;
-use server_support::proxy_link::clock_warning;
 
 use super::files::FREE_SPACE_REMEDY;
-use super::{
-    DoctorTopic, FindingLevel, InstanceChecker, hsms, outages, recoverability, with_timeout,
-};
+use super::{DoctorTopic, FindingLevel, InstanceChecker, dta_health, hsms, outages, with_timeout};
 
 const ARCHIVE_REMEDY: &str = "free space there; `dta audit archive --out DIR --remove` moves old log shards to DIR, on another disk";
 
@@ -244,7 +241,7 @@ impl InstanceChecker<'_> {
                 }
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()), proxy);
             }
-            Err(error) if config.operator_socket.exists() => {
+            Err(error) if self.has_file(&config.operator_socket) => {
                 drop(self.ok_or_record::<StatusReport>(DoctorTopic::Service, Err(error)))
             }
             Err(_) if self.is_being_restored() => {}
@@ -285,39 +282,18 @@ impl InstanceChecker<'_> {
     }
 
     fn check_running_authority(&mut self, config: &authority::Config, status: &StatusReport) {
-        match status.not_issuing_reason() {
-            None => self.record_ok(DoctorTopic::Service, "the D-TA is issuing"),
-            Some(one) => self.record(
-                if one == NotIssuingReason::Sealed {
-                    self.level_when_down(outages::was_unlocked(config))
-                } else {
-                    FindingLevel::Fail
-                },
-                DoctorTopic::Service,
-                one.description(),
-                format!("{}{}", one.remedy(), status.practice_restore_caveat()),
-            ),
-        }
+        let level_if_sealed = match status.not_issuing_reason() {
+            None => {
+                self.record_ok(DoctorTopic::Service, "the D-TA is issuing");
+                FindingLevel::Fail
+            }
+            Some(_) => self.level_when_down(outages::was_unlocked(config)),
+        };
 
-        self.check_authority_hsms(status);
-        self.record_degraded(&status.degraded);
-        if let Some(ahead) = status.clock_difference {
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Clock,
-                clock_warning(ahead),
-                "correct the clock, then run `dta clock confirm`",
-            );
+        for fault in dta_health::judge(status, level_if_sealed, &self.instance_flag()) {
+            self.record(fault.level, fault.topic, fault.what, fault.remedy);
         }
-
-        for drill in status.drills.iter().filter(|drill| drill.overdue) {
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Backup,
-                format!("the {}'s drill is overdue", drill.set_name()),
-                recoverability::drill_remedy(drill),
-            );
-        }
+        self.describe_authority_hsms(status);
     }
 
     /// Whether the authority runs `dta-authority` from beside this program, or else this program.
@@ -359,7 +335,8 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Backup,
                 "no backup was created in the last two days",
                 format!(
-                    "run `dta backup --out FILE`, and {}",
+                    "run `dta backup --out FILE{}`, and {}",
+                    self.instance_flag(),
                     self.backup_schedule_hint()
                 ),
             ),

@@ -60,21 +60,17 @@ impl InstanceChecker<'_> {
         }
     }
 
-    /// Reports on every HSM of a running authority.
-    pub(super) fn check_authority_hsms(&mut self, status: &StatusReport) {
-        if let Some(reason) = &status.hsm_reason {
-            let remedy = status.hsm_remedy.as_deref();
-            self.record(
-                FindingLevel::Fail,
+    /// Describes the HSMs of a running authority that are ready. The others are among its faults.
+    pub(super) fn describe_authority_hsms(&mut self, status: &StatusReport) {
+        if status.hsm_reason.is_none() && status.hsm_checkpoint == HsmCheckpointStatus::Unsupported
+        {
+            self.record_ok(
                 TOPIC,
-                reason,
-                remedy.unwrap_or("start `dta hsm`, or check its log"),
+                "the HSM token cannot store data objects, so only the off-site backup can reveal a rollback of \
+                 this machine to a snapshot",
             );
-        } else {
-            self.check_hsm_checkpoint(status);
         }
 
-        // An HSM that is not ready is a failure above, or a degraded condition.
         for hsm in &status.hsms {
             let role = match hsm.in_use {
                 _ if hsm.state != HsmHealth::Ready => continue,
@@ -91,19 +87,6 @@ impl InstanceChecker<'_> {
             });
             let make = token.map_or_else(|| "its make cannot be read".to_owned(), make_of);
             self.record_ok(TOPIC, format!("the {role} HSM {}; {make}", hsm.describe()));
-        }
-    }
-
-    /// Whether the HSM would reveal an older snapshot of this machine.
-    fn check_hsm_checkpoint(&mut self, status: &StatusReport) {
-        match &status.hsm_checkpoint {
-            // A failure is a degraded condition.
-            HsmCheckpointStatus::Ready | HsmCheckpointStatus::Failed { .. } => {}
-            HsmCheckpointStatus::Unsupported => self.record_ok(
-                TOPIC,
-                "the HSM token cannot store data objects, so only the off-site backup can reveal a rollback of \
-                 this machine to a snapshot",
-            ),
         }
     }
 }

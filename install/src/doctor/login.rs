@@ -2,10 +2,11 @@
 
 use std::path::{Path, absolute};
 
+use base::files::{FileError, check_secret_permissions};
 use cli_support::{InstanceKind, ServerRole};
 use login::PostgresDurability;
 use login_server::portal;
-use login_server::verifier::degraded::VerifierCondition;
+use login_server::verifier::degraded::{VerifierCondition, VerifierConditionKind};
 use login_server::verifier::health::{HealthCheck, HealthTopic, durability_check};
 use login_server::verifier::operator::{AppListResponse, LoginOperatorRequest};
 use login_server::verifier::{self, LoadedVerifierConfig, VerifierStatus, database, status_text};
@@ -67,7 +68,7 @@ impl InstanceChecker<'_> {
         let (Some(verifier), user) = (verifier, self.user(ServerRole::Console)) else {
             return;
         };
-        if verifier.operator_socket.exists()
+        if self.has_file(&verifier.operator_socket)
             && let Some(why) = probe_error(ServerRole::Console, config.listen)
         {
             if self.is_disabled(ServerRole::Console) {
@@ -167,7 +168,7 @@ impl InstanceChecker<'_> {
             config.monitor_callers.as_deref(),
         );
         self.check_socket_unit(ServerRole::Portal, "listen", config.listen);
-        if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
+        if verifier.is_none_or(|verifier| self.has_file(&verifier.operator_socket))
             && let Some(why) = probe_error(ServerRole::Portal, config.listen)
         {
             // Not even a guided command may go on, since it would invite people to a dead page.
@@ -199,7 +200,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        if verifier.operator_socket.exists()
+        if self.has_file(&verifier.operator_socket)
             && config.tls_cert.is_none()
             && verifier.page().is_https()
         {
@@ -209,10 +210,11 @@ impl InstanceChecker<'_> {
 
     fn check_verifier(&mut self, loaded: &LoadedVerifierConfig) {
         let config = &loaded.config;
-        self.check_verifier_files(config);
+        let is_running = self.has_file(&config.operator_socket);
+        self.check_verifier_files(config, is_running);
         self.check_verifier_settings(config);
 
-        let status = config.operator_socket.exists().then(|| {
+        let status = is_running.then(|| {
             verifier::call_verifier::<VerifierStatus>(config, &LoginOperatorRequest::Status)
         });
         if let Some(Ok(VerifierStatus {
@@ -240,13 +242,13 @@ impl InstanceChecker<'_> {
         self.check_applications(config);
     }
 
-    fn check_verifier_files(&mut self, config: &verifier::Config) {
+    fn check_verifier_files(&mut self, config: &verifier::Config, is_running: bool) {
         config
             .files()
             .for_each(|path| self.check_readable(ServerRole::Verifier, path));
 
         // A verifier that runs has accepted its files. One that does not may have refused them.
-        let level = if config.operator_socket.exists() {
+        let level = if is_running {
             FindingLevel::Warn
         } else {
             FindingLevel::Fail
@@ -262,7 +264,7 @@ impl InstanceChecker<'_> {
             FREE_SPACE_REMEDY,
         );
 
-        if self.directory.join(key_set::OLD_KEYS_FILE).exists() {
+        if self.has_file(&self.directory.join(key_set::OLD_KEYS_FILE)) {
             self.record(
                 FindingLevel::Fail,
                 DoctorTopic::Keys,
@@ -285,7 +287,7 @@ impl InstanceChecker<'_> {
         ] {
             if let Some(program) = command
                 .first()
-                .filter(|program| program.contains('/') && !Path::new(program).exists())
+                .filter(|program| program.contains('/') && !self.has_file(Path::new(program)))
             {
                 self.record(
                     FindingLevel::Fail,
@@ -314,7 +316,8 @@ impl InstanceChecker<'_> {
             Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
             None => self.manual_start_hint("verifier and portal"),
         };
-        let level = self.level_when_down(config.state_dir.join(database::SEEN_DIR).exists());
+        let has_served = self.has_file(&config.state_dir.join(database::SEEN_DIR));
+        let level = self.level_when_down(has_served);
         self.record(
             level,
             DoctorTopic::Service,
@@ -334,6 +337,20 @@ impl InstanceChecker<'_> {
             let remedy = status_text::HAVE_IT_SUSPENDED;
             self.record(FindingLevel::Warn, DoctorTopic::Logs, warning, remedy);
         }
+
+        // The doctor has found these conditions in the files, since it also checks a verifier that is stopped.
+        checks.retain(|check| match check.topic {
+            HealthTopic::Degraded(Some(VerifierConditionKind::ProofNotRequired)) => {
+                config.require_proof
+            }
+            HealthTopic::Degraded(Some(VerifierConditionKind::SecretFileShared)) => {
+                let mut checked = config
+                    .secret_files()
+                    .map(|file| check_secret_permissions(file));
+                !checked.any(|it| matches!(it, Err(FileError::Shared { .. })))
+            }
+            _ => true,
+        });
         for check in &checks {
             self.record_verifier_check(check);
         }
@@ -346,7 +363,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Next,
                 DoctorTopic::Users,
                 "none yet",
-                "dta user add alice",
+                format!("dta user add alice{}", self.instance_flag()),
             );
         }
     }
@@ -390,7 +407,7 @@ impl InstanceChecker<'_> {
                 FindingLevel::Next,
                 DoctorTopic::Applications,
                 "none yet",
-                "dta app add NAME --redirect URL",
+                format!("dta app add NAME --redirect URL{}", self.instance_flag()),
             );
         }
     }
@@ -419,7 +436,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        if !self.directory.join("console.toml").exists() {
+        if !self.has_file(&self.directory.join("console.toml")) {
             self.record(
                 FindingLevel::Next,
                 DoctorTopic::Console,

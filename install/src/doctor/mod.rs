@@ -5,6 +5,7 @@ mod checker;
 mod command;
 mod degraded;
 mod dta;
+mod dta_health;
 mod files;
 mod finding;
 mod holders;
@@ -16,7 +17,6 @@ mod operations;
 mod outages;
 mod paths;
 mod recoverability;
-mod remedies;
 
 pub(crate) use base::degraded::FindingLevel;
 
@@ -24,4 +24,5 @@ pub(crate) use self::checker::examine;
 use self::checker::{DISK_TIMEOUT, InstanceChecker, with_timeout};
 pub(crate) use self::command::report;
 pub use self::command::{DoctorArgs, doctor};
+pub use self::dta_health::ensure_dta_healthy;
 pub(crate) use self::finding::{DoctorFinding, DoctorTopic, GuidedResponse};

@@ -74,7 +74,7 @@ impl InstanceChecker<'_> {
     /// the operator's shell has.
     pub(super) fn check_way_to_dtas(&mut self, config: &verifier::Config) {
         let file = self.directory.join(SETTINGS_FILE);
-        if file.exists() {
+        if self.has_file(&file) {
             return self.record(
                 FindingLevel::Warn,
                 TOPIC,

@@ -119,7 +119,7 @@ impl InstanceChecker<'_> {
 
         match read_vkey(&file) {
             Some(key) if key.covers(&in_force) => {}
-            _ if !file.exists() => self.record(
+            _ if !self.has_file(&file) => self.record(
                 FindingLevel::Next,
                 DoctorTopic::Audit,
                 "the nightly audit log check has no pinned key, so it trusts the key that the authority reports",

@@ -58,7 +58,7 @@ impl InstanceChecker<'_> {
     ) {
         let level = match authority {
             // The authority's own finding says how to start all three.
-            Some(authority) if !authority.operator_socket.exists() => return,
+            Some(authority) if !self.has_file(&authority.operator_socket) => return,
             // Proxies on other hosts may be serving, and their doctors know.
             Some(authority) if authority.proxy_listen.is_some() => FindingLevel::Warn,
             _ => self.outage_level,
@@ -241,7 +241,7 @@ fn start_blocker(state: &Path, anchor: &Path) -> Option<(String, &'static str)> 
     }
 
     let log = state.join(AUDIT_DIR);
-    if log.join(BLOCKED).exists() {
+    if log.join(BLOCKED).try_exists().ok()? {
         return Some((
             "its audit log is blocked".to_owned(),
             NotIssuingReason::Failed.remedy(),

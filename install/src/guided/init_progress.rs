@@ -71,8 +71,10 @@ impl InitFacts {
         let state_dir = self.state_dir.display();
         if self.has_anchor {
             let what = format!("this D-TA has run before, but {state_dir} has no state.db");
-            return Err(conflict(what)
-                .remedy_is("mount its disk, or restore the D-TA with `dta restore FOLDER`"));
+            return Err(conflict(what).remedy_is(
+                "mount its disk, or restore the D-TA with `dta restore FOLDER`. If the files in \
+                            `anchor_dir` are a removed D-TA's, move them elsewhere",
+            ));
         }
 
         match (intent, &self.leftover) {

@@ -1,32 +1,29 @@
-//! Finds the files that belong to an instance.
+//! Finds the files that belong to an instance by their names: those at its default paths, and those of its units.
 //!
-//! A directory at its default path is the instance's by its name. A directory that the configuration names, or that a
-//! link or a mount leads to, may hold anything else, so only the entries that the instance writes there are taken.
+//! A directory that the configuration names, or that a link or a mount leads to, may hold anything else.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::files::CHECKPOINT;
 use base::Result;
 use base::error::conflict;
-use ceremony::cli::STATE_ENTRIES;
+use base::files::low_level::parent_directory;
+use base::time::{Timestamp, unix_seconds};
+use cli_support::instance_files::entries;
+use cli_support::{Instance, InstanceKind, REMOVED_INFIX};
 
-use cli_support::{Instance, InstanceKind, ServerRole};
-use login_server::verifier::database;
-use operator_protocol::log_names::AUDIT_DIR;
-
-use super::{cannot_look, exists, references, try_entries};
-use crate::backup::{self, VKEY_FILE, file_name, is_unit_of, origin_in, real_path, recovery_key};
-use crate::login_selector::REQUEST_FILE;
-use crate::{restore, systemd_units};
+use super::{cannot_look, moved_instance, references};
+use crate::backup::{file_name, is_unit_of};
 
 /// In `/etc/dta`: the directory that all tunnels share.
-pub(super) const TUNNELS_DIR: &str = "tunnels";
-/// Where an operator or systemd puts a unit's own files. The package's templates are elsewhere.
-const UNIT_DIRS: [&str; 3] = [
-    "etc/systemd/system",
-    "etc/systemd/system.control",
+const TUNNELS_DIR: &str = "tunnels";
+/// Where systemd or an operator puts a unit's own files. The package's templates are elsewhere.
+const UNIT_DIRS: [&str; 4] = [
+    "var/lib/systemd/timers",
     "run/systemd/system",
+    "etc/systemd/system.control",
+    "etc/systemd/system",
 ];
 /// The parents of the directories that the units for optional jobs have.
 const JOB_DIRS: [&str; 5] = [
@@ -39,273 +36,147 @@ const JOB_DIRS: [&str; 5] = [
 
 const MOUNT_TABLE: &str = "/proc/self/mounts";
 
-/// Whether an entry of a directory is the instance's.
-type IsOwn<'a> = &'a dyn Fn(&Path) -> bool;
-
-#[derive(Default)]
 pub(super) struct Inventory {
-    /// The units' files come first, so that a reboot during the removal starts nothing.
-    pub(super) paths: Vec<PathBuf>,
-    /// The directories that stay, each in a sentence.
-    pub(super) remains: Vec<String>,
+    /// What a removal renames, in that order. Set-up's drop-ins come last, so they show that a removal is unfinished.
+    pub(super) in_place: Vec<PathBuf>,
+    /// The directories with a mount at or below them. What is mounted may be anybody's, such as the off-site backups.
+    pub(super) mounted: Vec<PathBuf>,
+    /// The original paths that each earlier removal has renamed, by its suffix. The latest comes last.
+    pub(super) removals: BTreeMap<String, Vec<PathBuf>>,
 }
 
 impl Inventory {
     pub(super) fn take(instance: &Instance) -> Result<Self> {
-        let mut found = Self {
-            paths: unit_files(instance)?,
-            remains: Vec::new(),
-        };
-
-        for kind in InstanceKind::ALL {
-            let state = instance.default_state_dir(kind);
-            found.add_default_directory(instance, state, &|it| is_state_entry(kind, it))?;
-            let folder = instance.backup_folder(kind);
-            found.add_default_directory(instance, folder, &|it| {
-                backup::is_folder_entry(&file_name(it))
+        let mut removals = BTreeMap::new();
+        for path in default_paths(instance) {
+            let own = file_name(&path);
+            add_entries(&mut removals, parent_directory(&path), |name| name == own)?;
+        }
+        for directory in unit_directories(instance)? {
+            add_entries(&mut removals, &directory, |name| {
+                is_unit_file(name, instance)
             })?;
-            let is_socket = |path: &Path| path.extension().is_some_and(|it| it == "sock");
-            found.add_default_directory(instance, instance.socket_dir(kind), &is_socket)?;
         }
 
-        let origin = log_origin(instance);
-        let anchors = instance.default_anchor_dir();
-        found
-            .add_default_directory(instance, anchors, &|it| is_anchor_of(origin.as_deref(), it))?;
-        let is_token = |path: &Path| path.join("token.object").exists();
-        found.add_default_directory(instance, instance.softhsm_dir(), &is_token)?;
-
-        // The operator's own programs may write anything to these.
-        for parent in JOB_DIRS {
-            let directory = instance.root.join(parent).join(&instance.name);
-            found.add_default_directory(instance, directory, &|_| false)?;
-        }
-        if instance.name != TUNNELS_DIR || instance.kind().is_some() {
-            let named = references::of_instance(instance);
-            let is_named = |path: &Path| {
-                named
-                    .iter()
-                    .any(|it| references::location(&it.path) == path)
-            };
-            // A volume at this path is how a container gets its configuration.
-            let is_own = |path: &Path| {
-                !instance.config_dir().is_symlink() || is_named(path) || is_config_file(path)
-            };
-            found.add_default_directory(instance, instance.config_dir(), &is_own)?;
+        let mut present = removals.remove("").unwrap_or_default();
+        if instance.name == TUNNELS_DIR && instance.kind().is_none() {
+            present.retain(|path| *path != instance.config_dir());
         }
 
-        let has_dta_state = found.add_configured_state(instance, InstanceKind::Dta)?;
-        found.add_configured_state(instance, InstanceKind::Login)?;
-        if let Some(directory) = anchor_dir(instance).map(|it| real_path(&it))
-            && !found.covers(&directory)
+        let mounts = mount_points(Path::new(MOUNT_TABLE))?;
+        let (mounted, in_place): (Vec<_>, _) = present.into_iter().partition(|path| {
+            let location = references::location(path);
+            mounts.iter().any(|mount| mount.starts_with(&location))
+        });
+        Ok(Self {
+            in_place,
+            mounted,
+            removals,
+        })
+    }
+
+    /// Refuses an instance that would keep its configuration, and lose the rest.
+    pub(super) fn ensure_removable(&self, instance: &Instance) -> Result {
+        if self.mounted.contains(&instance.config_dir()) {
+            return Err(conflict(format!(
+                "a file system is mounted at or below {}",
+                instance.config_dir().display()
+            ))
+            .remedy_is("unmount it, and run the same command again. For a container, remove its volumes instead"));
+        }
+        references::ensure_unused_by_others(instance, &self.in_place)
+    }
+
+    pub(super) fn all_present(&self) -> Vec<PathBuf> {
+        [&self.in_place[..], &self.mounted].concat()
+    }
+
+    /// Such as `.removed-2027-01-04T172439Z.old`. A killed removal goes on with its own suffix.
+    pub(super) fn next_suffix(&self) -> String {
+        if let Some((suffix, renamed)) = self.removals.last_key_value()
+            && !self.in_place.iter().any(|path| renamed.contains(path))
         {
-            // Several logs may share an `anchor_dir`.
-            let origin = origin.as_deref().filter(|_| has_dta_state);
-            found.add_entries(&directory, &|it| is_anchor_of(origin, it))?;
+            return suffix.clone();
         }
 
-        let tunnel = tunnel_config(instance);
-        found.paths.extend(exists(&tunnel).then_some(tunnel));
-        Ok(found)
-    }
-
-    /// Adds a directory at its default path, which may be a link or a mount point.
-    fn add_default_directory(
-        &mut self,
-        instance: &Instance,
-        directory: PathBuf,
-        is_own: IsOwn<'_>,
-    ) -> Result {
-        let target = real_path(&directory);
-        let is_link = directory.is_symlink();
-
-        // A link may lead to a whole disk, or to a directory that several instances use.
-        let is_dedicated =
-            file_name(&target) == instance.name && target.starts_with(real_path(&instance.root));
-        if target.is_dir() && is_link && !is_dedicated {
-            self.remains.push(format!(
-                "The directory {}, to which {} was a link. It may hold files of others.",
-                target.display(),
-                directory.display()
-            ));
-        } else if target.is_dir() && mount_points(Path::new(MOUNT_TABLE))?.contains(&target) {
-            if self.add_entries(&target, is_own)? {
-                self.remains
-                    .push(format!("The empty mount point {}.", target.display()));
-            }
-        } else if target.is_dir() && !is_link {
-            self.paths.push(directory.clone());
-        } else if target.is_dir() && self.add_entries(&target, is_own)? {
-            self.paths.push(target);
-        }
-
-        self.paths.extend(is_link.then_some(directory));
-        Ok(())
-    }
-
-    /// Adds the state in `state_dir`. Returns false if that state may be another instance's.
-    fn add_configured_state(&mut self, instance: &Instance, kind: InstanceKind) -> Result<bool> {
-        let Some(configured) = known_path(instance, kind.role(), "state_dir") else {
-            return Ok(true);
-        };
-        let directory = real_path(&configured);
-        if self.covers(&directory) {
-            return Ok(true);
-        }
-
-        // A configuration that was copied from another instance, or from another root, still names the original's state.
-        let shown = directory.display();
-        if !directory.starts_with(real_path(&instance.root))
-            || references::is_state_of_another(instance, &directory)?
-        {
-            self.remains.push(format!(
-                "The state in {shown}, because it may belong to another instance."
-            ));
-            return Ok(false);
-        }
-
-        self.add_entries(&directory, &|it| is_state_entry(kind, it))?;
-        Ok(true)
-    }
-
-    /// Adds the instance's entries of a directory. Returns whether nothing else is there.
-    fn add_entries(&mut self, directory: &Path, is_own: IsOwn<'_>) -> Result<bool> {
-        let (own, others): (Vec<_>, Vec<_>) = try_entries(directory)?
-            .into_iter()
-            .partition(|path| is_own(path));
-        self.paths.extend(own);
-
-        let shown = directory.display();
-        let remains = if !directory.exists() {
-            format!("Any files in {shown}, which is missing. Its disk may not be mounted.")
-        } else if others.iter().any(|path| !self.covers(path)) {
-            format!("The other files in {shown}, which are not known to be this instance's.")
-        } else {
-            return Ok(true);
-        };
-
-        if !self.remains.contains(&remains) {
-            self.remains.push(remains);
-        }
-        Ok(false)
-    }
-
-    fn covers(&self, path: &Path) -> bool {
-        self.paths
-            .iter()
-            .any(|own| references::is_within(path, own))
+        // systemd skips a file that ends in `.old` without a warning.
+        let mut suffixes = (unix_seconds()..).map(|seconds| {
+            let time = Timestamp::from_unix_millis(seconds.saturating_mul(1_000)).to_string();
+            format!("{REMOVED_INFIX}{}Z.old", time[..19].replace(':', ""))
+        });
+        let free = suffixes.find(|suffix| !self.removals.contains_key(suffix));
+        free.expect("some second is free")
     }
 }
 
-fn is_state_entry(kind: InstanceKind, path: &Path) -> bool {
-    let name = &*file_name(path);
-    match kind {
-        InstanceKind::Dta => {
-            STATE_ENTRIES.contains(&name)
-                || [authority::KEY_VERSIONS_FILE, "off-site-waiver"].contains(&name)
-                || restore::is_restore_entry(name)
-        }
-        InstanceKind::Login => database::is_state_entry(name),
-    }
-}
-
-fn is_anchor_of(origin: Option<&str>, path: &Path) -> bool {
-    origin.is_some_and(|origin| {
-        file_name(path).starts_with(&format!("{}.", origin.replace('/', "-")))
-    })
-}
-
-/// Whether set-up writes this file to an instance's directory, without naming it in the configuration.
-fn is_config_file(path: &Path) -> bool {
-    let of_login = [
-        "verifier.toml",
-        "portal.toml",
-        "console.toml",
-        REQUEST_FILE,
-        recovery_key::PUBLIC_KEY_FILE,
-    ];
-    backup::is_dta_config_file(path) || of_login.contains(&&*file_name(path))
-}
-
-/// The links that enable the instance's units, its drop-ins and masks, and the stamps of its timers.
-pub(super) fn unit_files(instance: &Instance) -> Result<Vec<PathBuf>> {
-    let is_own = |unit: &str| is_unit_of(unit, &instance.name);
-    let mut paths = Vec::new();
-    for directory in UNIT_DIRS {
-        paths.extend(try_entries(&instance.root.join(directory))?);
-    }
-
-    let mut links = Vec::new();
-    let mut others = Vec::new();
-    for path in paths {
-        let name = file_name(&path);
-        match name.rsplit_once('.') {
-            Some((unit, "d" | "wants" | "requires")) if is_own(unit) => others.push(path),
-            Some((_, "wants" | "requires")) => {
-                links.extend(
-                    try_entries(&path)?
-                        .into_iter()
-                        .filter(|it| is_own(&file_name(it))),
-                );
-            }
-            _ if is_own(&name) => others.push(path),
-            _ => {}
-        }
-    }
-
-    let mut stamps = try_entries(&instance.root.join("var/lib/systemd/timers"))?;
-    stamps.retain(|it| file_name(it).strip_prefix("stamp-").is_some_and(is_own));
-    Ok([links, others, stamps].concat())
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    path.with_file_name(file_name(path) + suffix)
 }
 
 pub(super) fn tunnel_config(instance: &Instance) -> PathBuf {
     Instance::at(TUNNELS_DIR, &instance.root).etc(&format!("{}.toml", instance.name))
 }
 
-/// A damaged instance must be removable, so a file that cannot be read names no path. The removal reports such a file.
-fn known_path(instance: &Instance, role: ServerRole, key: &str) -> Option<PathBuf> {
-    instance.resolved_path(role, key).ok()?
-}
-
-/// `anchor_dir`. If the configuration is gone, set-up's drop-in still has it, in quotes.
-fn anchor_dir(instance: &Instance) -> Option<PathBuf> {
-    if let Some(configured) = known_path(instance, ServerRole::Authority, "anchor_dir") {
-        return Some(configured);
+/// The configuration comes first.
+fn default_paths(instance: &Instance) -> Vec<PathBuf> {
+    let mut paths = vec![
+        instance.config_dir(),
+        tunnel_config(instance),
+        instance.softhsm_dir(),
+        instance.default_anchor_dir(),
+    ];
+    paths.extend(JOB_DIRS.map(|parent| instance.root.join(parent).join(&instance.name)));
+    for kind in InstanceKind::ALL {
+        paths.push(instance.socket_dir(kind));
+        paths.push(instance.backup_folder(kind));
+        paths.push(instance.default_state_dir(kind));
     }
-
-    let unit = instance.unit(ServerRole::Authority);
-    let writable = systemd_units::values(&instance.root, &unit, "ReadWritePaths");
-    let mut paths = writable.iter();
-    paths.find_map(|it| Some(it.strip_prefix('"')?.strip_suffix('"')?.into()))
+    paths.push(moved_instance::unfinished_folder(instance));
+    paths
 }
 
-/// The name of the D-TA's log, `dta/AUTHORITY-ID`. `None` before the initial key ceremony.
-pub(super) fn log_origin(instance: &Instance) -> Option<String> {
-    let state_dir = known_path(instance, ServerRole::Authority, "state_dir")
-        .unwrap_or_else(|| instance.default_state_dir(InstanceKind::Dta));
-
-    // A follower has the key of somebody else's log under the same name.
-    let key = instance
-        .has_role(ServerRole::Authority)
-        .then(|| instance.etc(VKEY_FILE));
-    origin_in(&state_dir.join(AUDIT_DIR).join(CHECKPOINT)).or_else(|| origin_in(&key?))
-}
-
-/// Refuses a mount at or below one of `paths`. What is mounted there may be anybody's, such as the off-site backups.
-pub(super) fn ensure_no_mount_within(paths: &[PathBuf]) -> Result {
-    for mount in mount_points(Path::new(MOUNT_TABLE))? {
-        if paths
-            .iter()
-            .any(|path| mount.starts_with(references::location(path)))
-        {
-            return Err(conflict(format!(
-                "a file system is mounted at {}, among this instance's files",
-                mount.display()
-            ))
-            .remedy_is("unmount it, and run the same command again"));
+/// Adds each entry whose original name `is_own`, under the suffix that a removal has given it.
+fn add_entries(
+    by_suffix: &mut BTreeMap<String, Vec<PathBuf>>,
+    directory: &Path,
+    is_own: impl Fn(&str) -> bool,
+) -> Result {
+    for entry in entries(directory)? {
+        let name = file_name(&entry);
+        let (original, suffix) = name.split_at(name.find(REMOVED_INFIX).unwrap_or(name.len()));
+        if is_own(original) {
+            let paths = by_suffix.entry(suffix.to_owned()).or_default();
+            paths.push(directory.join(original));
         }
     }
     Ok(())
+}
+
+/// The directories whose links enable units, and then [`UNIT_DIRS`].
+fn unit_directories(instance: &Instance) -> Result<Vec<PathBuf>> {
+    let tops = UNIT_DIRS.map(|directory| instance.root.join(directory));
+    let mut directories = Vec::new();
+    for top in &tops {
+        directories.extend(entries(top)?);
+    }
+
+    directories.retain(|path| {
+        let has_links = path
+            .extension()
+            .is_some_and(|it| it == "wants" || it == "requires");
+        has_links && !is_unit_file(&file_name(path), instance)
+    });
+    directories.extend(tops);
+    Ok(directories)
+}
+
+/// Whether this is a link that enables or masks one of the instance's units, its directory, or a timer's stamp.
+fn is_unit_file(name: &str, instance: &Instance) -> bool {
+    let unit = match name.rsplit_once('.') {
+        Some((unit, "d" | "wants" | "requires")) => unit,
+        _ => name.strip_prefix("stamp-").unwrap_or(name),
+    };
+    is_unit_of(unit, &instance.name)
 }
 
 /// Unlike a comparison of devices, this finds bind mounts too.

@@ -3,16 +3,19 @@
 //! Set-up writes an instance's configuration before any of its data. So data without a configuration is an earlier
 //! instance's, and data with one belongs to a run that can be resumed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use base::Result;
 use base::error::conflict;
+use base::{Result, files};
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind};
 
-use super::{inventory, unfinished_folder, working_files};
+use super::inventory::Inventory;
+use super::moved_instance::{latest_folder, unfinished_folder};
 use crate::backup::file_name;
 use crate::login_selector::REQUEST_FILE;
+
+const PLAN_ENDING: &str = "-plan.toml";
 
 /// The command that is about to write an instance's files.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,7 +42,8 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         SetupCommand::GuidedDta | SetupCommand::PlainDta => InstanceKind::Dta,
         SetupCommand::LoginRequest | SetupCommand::Login => InstanceKind::Login,
     };
-    let mut found = setup_drop_ins(instance)?;
+    let inventory = Inventory::take(instance)?;
+    let mut found = setup_drop_ins(&inventory)?;
     found.extend(if_not_empty(instance.default_state_dir(kind))?);
 
     // A restore needs the backups and the anchor that have survived.
@@ -50,36 +54,78 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         }
     }
 
-    let is_first_guided_run = command == SetupCommand::GuidedDta
-        || command == SetupCommand::LoginRequest && !instance.etc(REQUEST_FILE).exists();
-    if is_first_guided_run {
-        found.extend(working_files::belonging_to(instance));
-        found.extend(working_files::of_removed(instance)?);
+    // A token alone proves no earlier instance: the operator may have prepared it for this one.
+    if kind == InstanceKind::Dta && !found.is_empty() {
+        found.extend(if_not_empty(instance.softhsm_dir())?);
     }
-    if found.is_empty() {
+
+    // Nor does a plan alone, or a name that a D-TA on another machine may have too.
+    let mut working = Vec::new();
+    let is_first_guided_run = command == SetupCommand::GuidedDta
+        || command == SetupCommand::LoginRequest && !files::exists(&instance.etc(REQUEST_FILE))?;
+    let was_removed = !inventory.removals.is_empty() || latest_folder(instance)?.is_some();
+    if is_first_guided_run && (was_removed || !found.is_empty()) {
+        working = working_files(instance)?;
+    }
+    if found.is_empty()
+        && working
+            .iter()
+            .all(|file| file_name(file).ends_with(PLAN_ENDING))
+    {
         return Ok(());
     }
 
-    // A token alone proves no earlier instance: the operator may have prepared it for this one.
-    if kind == InstanceKind::Dta {
-        found.extend(if_not_empty(instance.softhsm_dir())?);
+    let (mounted, own): (Vec<_>, Vec<_>) = found
+        .into_iter()
+        .partition(|path| inventory.mounted.contains(path));
+    let mut steps = Vec::new();
+    if !own.is_empty() {
+        steps.push(format!("run `{}`", remove_command(instance)));
     }
-    found.sort();
-    found.dedup();
-    let list = Vec::from_iter(found.iter().map(|path| path.display().to_string())).join(", ");
+    if !mounted.is_empty() {
+        steps.push(format!("unmount or empty {}", list(&mounted)));
+    }
+    if !working.is_empty() {
+        steps.push(format!("move {} to another directory", list(&working)));
+    }
+
     Err(conflict(format!(
-        "an earlier instance called {} has left files here, so nothing was written: {list}",
-        instance.name
+        "an earlier instance called {} has left files here, so nothing was written: {}",
+        instance.name,
+        list(&[own, mounted, working].concat())
     ))
-    .remedy_is(format!(
-        "run `{}`, which moves them into one folder, and then this command again",
-        remove_command(instance)
-    )))
+    .remedy_is(format!("{}; then run this command again", steps.join("; "))))
 }
 
-/// The rest of an interrupted removal would take a new instance's files with it.
+/// The files in the working directory that have the names which the guided commands give to this instance's.
+pub(super) fn working_files(instance: &Instance) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for path in entries(Path::new("."))? {
+        let name = file_name(&path);
+        if name
+            .strip_prefix(&instance.name)
+            .is_some_and(is_working_file_ending)
+        {
+            found.push(name.into());
+        }
+    }
+    Ok(found)
+}
+
+fn is_working_file_ending(ending: &str) -> bool {
+    let has_start = |starts: &[&str]| starts.iter().any(|start| ending.starts_with(start));
+    [PLAN_ENDING, "-ceremony", ".recovery-key"].contains(&ending)
+        || has_start(&["-handover", "-reshare-"])
+        || has_start(&["-unlock-", "-admin-", "-domain-"]) && ending.ends_with(".share")
+}
+
+pub(super) fn list(paths: &[PathBuf]) -> String {
+    Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ")
+}
+
+/// An interrupted removal of 0.10.0 may have moved the state, and left the configuration.
 pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
-    if !unfinished_folder(instance).exists() {
+    if !files::exists(&unfinished_folder(instance))? {
         return Ok(());
     }
     Err(
@@ -91,13 +137,15 @@ pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
 }
 
 /// The drop-ins that set-up has written. The operator's own may have been prepared for the new instance.
-fn setup_drop_ins(instance: &Instance) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for directory in inventory::unit_files(instance)? {
-        files.extend(entries(&directory)?);
+fn setup_drop_ins(inventory: &Inventory) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for path in &inventory.in_place {
+        if path.extension().is_some_and(|it| it == "d") {
+            found.extend(entries(path)?);
+        }
     }
-    files.retain(|file| file_name(file) == "10-setup.conf");
-    Ok(files)
+    found.retain(|file| file_name(file) == "10-setup.conf");
+    Ok(found)
 }
 
 fn if_not_empty(directory: PathBuf) -> Result<Option<PathBuf>> {

@@ -1,47 +1,35 @@
-//! `dta remove`: stops an instance, and moves its files into one dated folder.
+//! `dta remove`: stops an instance, and renames its own files and directories where they are.
 //!
-//! The folder is called `NAME.unfinished` until the last file has arrived. Its record lists every path before the first
-//! one moves, so a later run can finish without the configuration.
+//! No record says how far a removal has come. The configuration is renamed first, so a killed run leaves an instance
+//! that cannot start and that set-up refuses to build on. The next run renames the rest.
 
 mod inventory;
 pub(crate) mod leftovers;
+mod moved_instance;
 mod processes;
-mod put_back;
 mod references;
-mod relocate;
 mod remains;
-mod working_files;
 
-use std::fs::{self, File};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use base::error::{conflict, failed, refused, usage};
-use base::files;
-use base::files::low_level::{self, NewFileOwner};
-use base::text::MAX_FILE_LEN;
-use base::time::{Timestamp, unix_seconds};
+use base::error::{failed, refused, usage};
+use base::files::low_level;
+use base::paths::shell_quote;
 use base::{Error, Result};
 use cli_support::confirmation::Question;
-use cli_support::instance_files::{create_error, entries};
 use cli_support::terminal_io::{self, print_line, print_wrapped};
 use cli_support::{Instance, RootDirArgs, no_instance_remedy, output, parse_instance_name};
-use quorum::FormatVersion1;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use self::inventory::Inventory;
-use crate::backup::{file_name, real_path};
+use self::inventory::{Inventory, with_suffix};
+use crate::backup::real_path;
 use crate::steps;
 
-const REMOVED_DIR: &str = "var/lib/dta-removed";
-const RECORD_FILE: &str = "removal.json";
-/// In the folder: the files that were not below `--root`.
-const OUTSIDE_DIR: &str = "outside";
-
-/// Stop and disable an instance, and move all its files into a dated folder in /var/lib/dta-removed.
+/// Stop and disable an instance, and rename its files where they are, to NAME.removed-TIME.old.
 ///
-/// It works for a D-TA, a login service, a proxy, a spare HSM's process or a tunnel, and for what is left of one. Run it
-/// in the directory where you set the instance up, and it takes the instance's files from there too.
+/// It works for a D-TA, a login service, a proxy, a spare HSM's process or a tunnel, and for what is left of one. It
+/// renames only what is at the default paths, and lists the rest.
 ///
 /// It deletes nothing, and changes neither an HSM nor PostgreSQL. If it is interrupted, run it again.
 #[derive(Debug, clap::Args)]
@@ -57,6 +45,22 @@ pub struct RemoveArgs {
     place: RootDirArgs,
 }
 
+/// What a removal has done, and the output of `--json`.
+#[derive(Serialize)]
+struct RemovalOutcome {
+    name: String,
+    /// The folder into which an earlier release has moved the files.
+    folder: Option<PathBuf>,
+    /// The original paths.
+    moved: Vec<PathBuf>,
+    /// Where the files are now.
+    renamed: Vec<PathBuf>,
+    /// What the operator still has to take care of, as sentences.
+    remains: Vec<String>,
+    /// The shell commands that undo the removal.
+    put_back: Vec<String>,
+}
+
 pub fn remove(args: &RemoveArgs) -> Result {
     let instance = Instance::new(&args.name, &real_path(&args.place.root), &[])?;
     let name = &instance.name;
@@ -67,105 +71,37 @@ pub fn remove(args: &RemoveArgs) -> Result {
         .remedy_is("pass the same name as the argument and to --yes"));
     }
 
-    let unfinished = unfinished_folder(&instance);
-    let mut record = RemovalRecord::read(&unfinished)?;
-    record.add_current_paths(&instance)?;
-    if record.moved.is_empty() && !unfinished.exists() {
-        let folder = finished_folders(&instance)?.pop();
-        let folder = folder.ok_or_else(|| unknown_name_error(&instance))?;
-        return print_outcome(&instance, &folder, &RemovalRecord::read(&folder)?);
+    let found = Inventory::take(&instance)?;
+    let mut suffix = found.removals.keys().next_back().cloned();
+    found.ensure_removable(&instance)?;
+    if !found.in_place.is_empty() {
+        // Without systemd nothing here can stop a process, so say that before the question.
+        if !instance.has_systemd() {
+            processes::ensure_none_uses(&found.all_present())?;
+        }
+        confirm_removal(&instance, &found.in_place, args.yes.is_some())?;
+        suffix = Some(stop_and_rename(&instance)?);
     }
 
-    // Without systemd nothing here can stop a process, so say that before the question.
-    if !instance.has_systemd() {
-        processes::ensure_none_uses(&record.moved)?;
+    let outcome = match suffix {
+        Some(suffix) => describe_removal(&instance, &suffix)?,
+        None => {
+            moved_instance::describe(&instance)?.ok_or_else(|| unknown_name_error(&instance))?
+        }
+    };
+    // A killed run may have ended after its last rename.
+    if instance.has_systemd() {
+        steps::run_checked(Command::new("systemctl").arg("daemon-reload"))?;
+        processes::forget_failed_units(&instance)?;
     }
-    confirm_removal(&instance, &record, args.yes.is_some())?;
-
-    let folder = carry_out(&instance, &mut record)?;
-    print_outcome(&instance, &folder, &record)
+    print_outcome(&outcome)
 }
 
-/// The file `removal.json`.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct RemovalRecord {
-    v: FormatVersion1,
-    /// The original paths, in the order in which they move.
-    pub moved: Vec<PathBuf>,
-    /// What the operator still has to take care of, as sentences.
-    remains: Vec<String>,
-}
-
-impl RemovalRecord {
-    /// The record in `folder`, or an empty one.
-    fn read(folder: &Path) -> Result<Self> {
-        let file = folder.join(RECORD_FILE);
-        if !file.exists() {
-            return Ok(Self {
-                v: FormatVersion1,
-                moved: Vec::new(),
-                remains: Vec::new(),
-            });
-        }
-
-        Self::parse(&files::read(&file, MAX_FILE_LEN)?).ok_or_else(|| {
-            refused(format!("{} is damaged", file.display()))
-                .remedy_is("move that file elsewhere, and run the same command again")
-        })
-    }
-
-    #[must_use]
-    pub fn parse(json: &[u8]) -> Option<Self> {
-        let record: Self = serde_json::from_slice(json).ok()?;
-        // Any other path would have its destination outside the folder.
-        let is_plain = |path: &PathBuf| {
-            path.is_absolute()
-                && path.file_name().is_some()
-                && path.components().all(|part| part != Component::ParentDir)
-        };
-        record.moved.iter().all(is_plain).then_some(record)
-    }
-
-    /// Adds the paths that the instance has on this machine now. Refuses if any of them must not move.
-    fn add_current_paths(&mut self, instance: &Instance) -> Result {
-        let is_first_look = self.moved.is_empty();
-        let Inventory { mut paths, remains } = Inventory::take(instance)?;
-        paths.extend(working_files::belonging_to(instance));
-        paths.extend(working_files::of_removed(instance)?);
-        paths.extend(working_files::step_logs(instance));
-
-        for path in paths {
-            if !self.moved.iter().any(|known| path.starts_with(known)) {
-                self.moved.retain(|known| !known.starts_with(&path));
-                self.moved.push(path);
-            }
-        }
-
-        // Later, a part of the configuration may have moved.
-        if is_first_look {
-            self.remains = remains;
-            self.remains
-                .extend(remains::describe(instance, &self.moved));
-        }
-
-        let present = Vec::from_iter(self.moved.iter().filter(|it| exists(it)).cloned());
-        inventory::ensure_no_mount_within(&present)?;
-        references::ensure_unused_by_others(instance, &present)
-    }
-}
-
-fn confirm_removal(instance: &Instance, record: &RemovalRecord, is_given: bool) -> Result {
+fn confirm_removal(instance: &Instance, paths: &[PathBuf], is_given: bool) -> Result {
     let name = &instance.name;
     terminal_io::mirror_until_prompt(!is_given);
-    print_wrapped(
-        "",
-        &format!(
-            "This stops {name} for good, and moves these files into a folder in {}:",
-            instance.root.join(REMOVED_DIR).display()
-        ),
-    );
-    for path in record.moved.iter().filter(|path| exists(path)) {
+    print_line(&format!("This stops {name} for good, and renames:"));
+    for path in paths {
         print_line(&format!("  {}", path.display()));
     }
     if is_given {
@@ -181,85 +117,90 @@ fn confirm_removal(instance: &Instance, record: &RemovalRecord, is_given: bool) 
     Ok(())
 }
 
-/// Returns the dated folder.
-fn carry_out(instance: &Instance, record: &mut RemovalRecord) -> Result<PathBuf> {
+/// Returns the suffix that the files have now.
+fn stop_and_rename(instance: &Instance) -> Result<String> {
     processes::stop_units(instance)?;
-    // The services may have written further files while the question was open.
-    record.add_current_paths(instance)?;
-    processes::ensure_none_uses(&record.moved)?;
 
-    let unfinished = unfinished_folder(instance);
-    let lock = create_and_lock(&unfinished)?;
-    let json = serde_json::to_vec_pretty(record).map_err(failed)?;
-    let file = unfinished.join(RECORD_FILE);
-    low_level::rewrite(&file, &json, NewFileOwner::Writer).map_err(create_error(&file))?;
+    // The machine may have changed while the question was open, and systemd removes a stopped unit's sockets.
+    let found = Inventory::take(instance)?;
+    found.ensure_removable(instance)?;
+    processes::ensure_none_uses(&found.all_present())?;
 
-    for path in &record.moved {
-        relocate::move_tree(path, &destination(instance, &unfinished, path), &lock)?;
+    let suffix = found.next_suffix();
+    for path in &found.in_place {
+        low_level::rename(path, &with_suffix(path, &suffix))
+            .and_then(|()| low_level::sync_parent(path))
+            .map_err(|error| {
+                failed(format!("cannot rename {}: {error}", path.display()))
+                    .remedy_is("fix the cause, and run the same command again")
+            })?;
     }
-    put_back::copy_parent_modes(instance, &unfinished, &record.moved)?;
-    if instance.has_systemd() {
-        steps::run_checked(Command::new("systemctl").arg("daemon-reload"))?;
-        processes::forget_failed_units(instance)?;
-    }
-
-    let mut names = (unix_seconds()..).map(|time| dated_folder(instance, time));
-    let folder = names.find(|it| !exists(it)).expect("some second is free");
-    fs::rename(&unfinished, &folder).map_err(create_error(&folder))?;
-    files::sync_directory(&folder)?;
-    Ok(folder)
+    Ok(suffix)
 }
 
-fn create_and_lock(folder: &Path) -> Result<File> {
-    // Only the folder and its parent are private. `/var/lib` may be new too.
-    if let Some(shared) = folder.ancestors().nth(2) {
-        fs::create_dir_all(shared).map_err(create_error(shared))?;
-    }
-    low_level::create_directories(folder, NewFileOwner::Writer).map_err(create_error(folder))?;
+fn describe_removal(instance: &Instance, suffix: &str) -> Result<RemovalOutcome> {
+    let mut found = Inventory::take(instance)?;
+    let moved = found.removals.remove(suffix).unwrap_or_default();
+    let renamed = Vec::from_iter(moved.iter().map(|path| with_suffix(path, suffix)));
+    // Every default path of an instance with this name has the suffix.
+    let removed = Instance::at(&format!("{}{suffix}", instance.name), &instance.root);
 
-    let lock = File::open(folder).map_err(create_error(folder))?;
-    lock.try_lock().map_err(|_| {
-        conflict("another process is still moving this instance's files")
-            .remedy_is("wait for it to finish, and run the same command again")
-    })?;
-    Ok(lock)
+    // The configuration comes back last. `-n` spares the files of a new instance of this name.
+    let mut put_back = Vec::new();
+    for (now, original) in renamed.iter().zip(&moved).rev() {
+        if *original == moved_instance::unfinished_folder(instance) {
+            put_back.extend(moved_instance::copy_commands(instance, now)?);
+        } else {
+            put_back.push(format!(
+                "mv -nT {} {}",
+                shell_quote(now),
+                shell_quote(original)
+            ));
+        }
+    }
+    put_back.extend(start_commands(instance, &removed));
+
+    Ok(RemovalOutcome {
+        name: instance.name.clone(),
+        folder: None,
+        remains: remains::describe(instance, &removed, &moved, &renamed, &found.mounted)?,
+        moved,
+        renamed,
+        put_back,
+    })
 }
 
-/// The folder has the layout of the root, so [`Instance::at`] can read a removed instance.
-fn destination(instance: &Instance, folder: &Path, path: &Path) -> PathBuf {
-    match path.strip_prefix(&instance.root) {
-        Ok(below) => folder.join(below),
-        Err(_) => folder
-            .join(OUTSIDE_DIR)
-            .join(path.strip_prefix("/").unwrap_or(path)),
+/// The commands that start `instance` once the files of `removed` are back.
+fn start_commands(instance: &Instance, removed: &Instance) -> Vec<String> {
+    if !instance.has_systemd() {
+        return Vec::new();
     }
+    let target = removed.kind().map(|it| it.systemd_target(&instance.name));
+    let mut commands = vec!["systemctl daemon-reload".to_owned()];
+    commands.extend(target.map(|target| format!("systemctl start {target}")));
+    commands
 }
 
-fn print_outcome(instance: &Instance, folder: &Path, record: &RemovalRecord) -> Result {
-    let name = &instance.name;
-    let put_back = put_back::commands(instance, folder)?;
+fn print_outcome(outcome: &RemovalOutcome) -> Result {
     if output::is_json() {
-        return output::print_json(&serde_json::json!({
-            "name": name,
-            "folder": folder,
-            "moved": record.moved,
-            "remains": record.remains,
-            "put_back": put_back,
-        }));
+        return output::print_json(outcome);
     }
 
     print_line(&format!(
-        "\n{name} is removed. Its files, with any secrets, are in:\n  {}",
-        folder.display()
+        "\n{} is removed. Its files, with any secrets, are now:",
+        outcome.name
     ));
+    for path in &outcome.renamed {
+        print_line(&format!("  {}", path.display()));
+    }
     print_line("\nTo put it back, run:");
-    for command in &put_back {
+    for command in &outcome.put_back {
         print_line(&format!("  {command}"));
     }
-    if !record.remains.is_empty() {
+    if !outcome.remains.is_empty() {
         print_line("\nWhat remains:");
     }
-    for text in &record.remains {
+    for text in &outcome.remains {
         print_wrapped("  - ", text);
     }
     Ok(())
@@ -274,32 +215,11 @@ fn unknown_name_error(instance: &Instance) -> Error {
         true => no_instance_remedy(&instance.root),
         false => format!("name one of: {names}"),
     };
-    usage(format!("this machine has no files of {}", instance.name)).remedy_is(remedy)
-}
-
-fn unfinished_folder(instance: &Instance) -> PathBuf {
-    let name = format!("{}.unfinished", instance.name);
-    instance.root.join(REMOVED_DIR).join(name)
-}
-
-/// Such as `east.2027-01-04T172439Z`. No instance's name has a dot.
-fn dated_folder(instance: &Instance, unix_time: u64) -> PathBuf {
-    let time = Timestamp::from_unix_millis(unix_time.saturating_mul(1_000)).to_string();
-    let name = format!("{}.{}Z", instance.name, time[..19].replace(':', ""));
-    instance.root.join(REMOVED_DIR).join(name)
-}
-
-/// The folders of the removed instances of this name, the newest last.
-fn finished_folders(instance: &Instance) -> Result<Vec<PathBuf>> {
-    let prefix = format!("{}.", instance.name);
-    let mut folders = entries(&instance.root.join(REMOVED_DIR))?;
-    folders.retain(|it| file_name(it).starts_with(&prefix) && *it != unfinished_folder(instance));
-    Ok(folders)
-}
-
-/// The contents of a directory, on which a guard relies.
-fn try_entries(directory: &Path) -> Result<Vec<PathBuf>> {
-    entries(directory).map_err(|error| cannot_look(directory, error))
+    usage(format!(
+        "this machine has no files of {} to rename",
+        instance.name
+    ))
+    .remedy_is(remedy)
 }
 
 /// The refusal of a guard that cannot read `path`.
@@ -310,11 +230,6 @@ fn cannot_look(path: &Path, cause: impl Into<Box<dyn std::error::Error + Send + 
     ))
     .because(cause)
     .remedy_is("make it readable, or run the same command as root")
-}
-
-/// Unlike [`Path::exists`], this is true for a broken link.
-fn exists(path: &Path) -> bool {
-    path.symlink_metadata().is_ok()
 }
 
 #[cfg(test)]

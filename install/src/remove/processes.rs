@@ -13,8 +13,8 @@ use cli_support::Instance;
 use cli_support::instance_files::entries;
 use rustix::io::Errno;
 
+use super::cannot_look;
 use super::references::{is_within, location};
-use super::{cannot_look, try_entries};
 use crate::backup::{file_name, is_unit_of};
 use crate::steps;
 
@@ -81,7 +81,7 @@ fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
     let locations = Vec::from_iter(paths.iter().map(|path| location(path)));
 
     // The first process is missing if `/proc` is not mounted, or hides the processes of other users.
-    let processes = try_entries(proc)?;
+    let processes = entries(proc)?;
     if !processes.contains(&proc.join("1")) {
         return Err(cannot_look(proc, "it does not list every process"));
     }
@@ -103,7 +103,7 @@ fn ensure_none_in(proc: &Path, paths: &[PathBuf]) -> Result {
     if users.is_empty() {
         let mut candidates = Vec::new();
         for location in &locations {
-            candidates.extend(try_entries(location)?);
+            candidates.extend(entries(location)?);
         }
         for path in candidates.into_iter().chain(locations) {
             if is_listening(&path)? {
@@ -164,9 +164,7 @@ fn is_other_file(theirs: &Path, ours: &Path) -> bool {
 }
 
 fn is_listening(path: &Path) -> Result<bool> {
-    let is_socket = path
-        .symlink_metadata()
-        .is_ok_and(|it| it.file_type().is_socket());
+    let is_socket = base::files::entry_at(path)?.is_some_and(|it| it.file_type().is_socket());
     match is_socket.then(|| UnixStream::connect(path)) {
         Some(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {
             Err(cannot_look(path, error))

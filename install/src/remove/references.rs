@@ -1,6 +1,5 @@
-//! The paths that configuration files name. A file that another instance names must not move.
+//! The paths that configuration files name. A file that another instance names must keep its name.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base::Result;
@@ -11,8 +10,8 @@ use cli_support::Instance;
 use cli_support::instance_files::entries;
 use operator_protocol::log_names::AUDIT_DIR;
 
+use super::cannot_look;
 use super::inventory::tunnel_config;
-use super::{cannot_look, try_entries};
 
 pub(super) struct PathReference {
     pub(super) file: PathBuf,
@@ -22,6 +21,10 @@ pub(super) struct PathReference {
 }
 
 pub(super) fn ensure_unused_by_others(instance: &Instance, paths: &[PathBuf]) -> Result {
+    if paths.is_empty() {
+        return Ok(());
+    }
+
     for reference in of_others(instance)? {
         // The log of an instance in `/var/lib/dta` itself looks like the state of one that is called `audit`.
         let used = match reference.key.as_str() {
@@ -30,7 +33,7 @@ pub(super) fn ensure_unused_by_others(instance: &Instance, paths: &[PathBuf]) ->
         };
         if paths.iter().any(|path| is_within(&used, path)) {
             return Err(conflict(format!(
-                "{} uses {}, which would move with {}",
+                "{} uses {}, which would be renamed with {}",
                 reference.file.display(),
                 reference.path.display(),
                 instance.name
@@ -41,28 +44,13 @@ pub(super) fn ensure_unused_by_others(instance: &Instance, paths: &[PathBuf]) ->
     Ok(())
 }
 
-pub(super) fn is_state_of_another(instance: &Instance, directory: &Path) -> Result<bool> {
-    let mut others = of_others(instance)?.into_iter();
-    Ok(others.any(|it| it.key == "state_dir" && resolve(&it.path) == directory))
-}
-
-/// A file that cannot be read is left out, because a damaged instance must be removable.
-pub(super) fn of_instance(instance: &Instance) -> Vec<PathReference> {
-    let mut files = entries(&instance.config_dir()).unwrap_or_default();
-    files.push(tunnel_config(instance));
-    files
-        .iter()
-        .flat_map(|file| in_file(file).unwrap_or_default())
-        .collect()
-}
-
 fn of_others(instance: &Instance) -> Result<Vec<PathReference>> {
     let mut found = Vec::new();
     for other in Instance::candidates(&instance.root)? {
         if other.name == instance.name {
             continue;
         }
-        for file in try_entries(&other.config_dir())? {
+        for file in entries(&other.config_dir())? {
             if file != tunnel_config(instance) {
                 found.extend(in_file(&file)?);
             }
@@ -72,17 +60,16 @@ fn of_others(instance: &Instance) -> Result<Vec<PathReference>> {
 }
 
 /// Every quoted text that looks like a path. This does not parse the file, so that a typing error in it hides no path.
-fn in_file(file: &Path) -> Result<Vec<PathReference>> {
+pub(super) fn in_file(file: &Path) -> Result<Vec<PathReference>> {
     if file
         .extension()
         .is_none_or(|it| it != "toml" && it != "env")
     {
         return Ok(Vec::new());
     }
-    match file.metadata() {
-        Ok(found) if found.is_file() => {}
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(cannot_look(file, error)),
-        _ => return Ok(Vec::new()),
+    // A broken link names nothing.
+    if !files::exists(file).map_err(|error| cannot_look(file, error))? {
+        return Ok(Vec::new());
     }
     let text = files::read_text(file, MAX_FILE_LEN).map_err(|error| cannot_look(file, error))?;
 
@@ -104,13 +91,8 @@ fn in_file(file: &Path) -> Result<Vec<PathReference>> {
 /// Whether `path` would lead nowhere once `moved` is gone.
 pub(super) fn is_within(path: &Path, moved: &Path) -> bool {
     let moved = location(moved);
-    if resolve(path).starts_with(&moved) {
-        return true;
-    }
-
-    // The path may pass through a link that moves.
-    let mut links = path.ancestors().filter(|it| it.is_symlink());
-    links.any(|link| location(link).starts_with(&moved))
+    // The path may pass through a link that is renamed.
+    resolve(path).starts_with(&moved) || path.ancestors().any(|it| location(it).starts_with(&moved))
 }
 
 /// Where `path` itself is. A link in its last component is not followed.

@@ -3,31 +3,53 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use base::{Result, files};
 use cli_support::instance_files::entries;
 use cli_support::settings::{self, is_same_socket};
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
+use cli_support::{Instance, ServerRole};
 
-use super::references::{self, is_within};
-use super::working_files;
+use super::{leftovers, references};
 use crate::backup::{real_path, recovery_key};
 use crate::hsms;
 
-/// One sentence for each thing that stays when `moved` is gone.
-pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
-    let mut remains = hsm_tokens(instance);
-    remains.extend(spare_hsm_instances(instance));
+/// One sentence for each thing that stays. `removed` has the configuration that `instance` had.
+pub(super) fn describe(
+    instance: &Instance,
+    removed: &Instance,
+    moved: &[PathBuf],
+    renamed: &[PathBuf],
+    mounted: &[PathBuf],
+) -> Result<Vec<String>> {
+    let mut remains = spare_hsm_instances(removed);
+    let mut named = BTreeSet::from_iter(recovery_key::secret_key_on_machine(removed));
 
-    // A damaged instance must be removable. So the rest of this module skips the files that are reported here.
-    for role in InstanceKind::ALL.into_iter().flat_map(InstanceKind::roles) {
-        let file = instance.config_file(role);
-        if file.exists() && settings::read(&file).is_err() {
+    let mut configs = entries(&removed.config_dir())?;
+    configs.retain(|file| file.extension().is_some_and(|it| it == "toml"));
+    for file in &configs {
+        // A damaged instance must be removable.
+        let (Ok(document), Ok(paths)) = (settings::read(file), references::in_file(file)) else {
             remains.push(format!(
                 "Whatever {} names outside the usual directories, because that file is damaged.",
                 file.display()
             ));
-        }
+            continue;
+        };
+
+        remains.extend(hsm_token(removed, &document)?);
+        let is_kept = |key: &str| {
+            ["_dir", "_file", "_key", "_cert"]
+                .iter()
+                .any(|end| key.ends_with(end))
+        };
+        named.extend(
+            paths
+                .iter()
+                .filter(|it| is_kept(&it.key))
+                .map(|it| real_path(&it.path)),
+        );
     }
-    if let Some(url) = instance
+
+    if let Some(url) = removed
         .setting(ServerRole::Verifier, "database.url")
         .unwrap_or_default()
         .pop()
@@ -37,58 +59,56 @@ pub(super) fn describe(instance: &Instance, moved: &[PathBuf]) -> Vec<String> {
             without_credentials(&url)
         ));
     }
-    if instance.has_role(ServerRole::Verifier) {
+    if removed.has_role(ServerRole::Verifier) {
         remains.push(
             "Its registration at each D-TA that keeps running, whose operator can end it with `dta customer suspend`."
                 .to_owned(),
         );
     }
-    if instance.etc(OFFSITE_BACKUP_COMMAND).exists() {
+    if removed.kind().is_some() {
         remains.push(
-            "The off-site backups, and any credentials for them in /var/lib/dta-copy.".to_owned(),
+            "Any off-site backups, and any credentials for them in /var/lib/dta-copy.".to_owned(),
         );
     }
 
-    let stays = |file: &PathBuf| !moved.iter().any(|path| is_within(file, path));
-    for file in named_files(instance).into_iter().filter(stays) {
+    // What a link leads to keeps its name. A unit's link leads to the package's template.
+    let directories = renamed.iter().filter(|path| path.ends_with(&removed.name));
+    named.extend(directories.map(|path| real_path(path)));
+    let own = [moved, renamed, mounted].concat();
+    named.retain(|path| !own.iter().any(|own| references::is_within(path, own)));
+    for path in named {
+        remains.push(format!("{}, which others may use too.", path.display()));
+    }
+    for path in mounted {
         remains.push(format!(
-            "The file {}, which others may use too.",
-            file.display()
+            "{}, because a file system is mounted at or below it.",
+            path.display()
         ));
     }
-    for file in working_files::usual_names(instance)
-        .into_iter()
-        .filter(stays)
-    {
+
+    let working = leftovers::working_files(instance)?;
+    if !working.is_empty() {
         remains.push(format!(
-            "{}, which is not known to be this instance's. Move it elsewhere unless the next {} is to use it.",
-            file.display(),
+            "In this directory, any holders' keys, and: {}. Move these elsewhere before you set up another {}.",
+            leftovers::list(&working),
             instance.name
         ));
     }
-    remains
+    Ok(remains)
 }
 
-/// The tokens that are not files of the instance.
-fn hsm_tokens(instance: &Instance) -> Vec<String> {
-    let mut tokens = Vec::new();
-    let mut files = entries(&instance.config_dir()).unwrap_or_default();
-    files.retain(|file| file.extension().is_some_and(|it| it == "toml"));
-    for document in files.iter().filter_map(|file| settings::read(file).ok()) {
-        let setting = |key| settings::strings_at(&document, key).pop();
-        let Some((label, module)) = setting("token_label").zip(setting("module")) else {
-            continue;
-        };
+/// The token that this file selects, unless it is among the instance's files.
+fn hsm_token(instance: &Instance, document: &toml_edit::DocumentMut) -> Result<Option<String>> {
+    let setting = |key| settings::strings_at(document, key).pop();
+    let Some((label, module)) = setting("token_label").zip(setting("module")) else {
+        return Ok(None);
+    };
 
-        let has_own_token =
-            instance.etc("softhsm2.conf").exists() && instance.softhsm_dir().exists();
-        if !(has_own_token && module.ends_with("libsofthsm2.so")) {
-            tokens.push(format!(
-                "The keys in the HSM token {label} ({module}). To destroy them, initialise the token with the vendor's tool."
-            ));
-        }
-    }
-    tokens
+    let is_own =
+        module.ends_with("libsofthsm2.so") && files::exists(&instance.etc("softhsm2.conf"))?;
+    Ok((!is_own).then(|| format!(
+        "The keys in the HSM token {label} ({module}). To destroy them, initialise the token with the vendor's tool."
+    )))
 }
 
 fn spare_hsm_instances(instance: &Instance) -> Vec<String> {
@@ -99,7 +119,7 @@ fn spare_hsm_instances(instance: &Instance) -> Vec<String> {
             .resolved_path(ServerRole::Hsm, "socket")
             .unwrap_or_default();
         let is_used = socket.is_some_and(|own| sockets.iter().any(|it| is_same_socket(it, &own)));
-        if is_used && other.name != instance.name && other.is_named() && other.kind().is_none() {
+        if is_used && other.is_named() && other.kind().is_none() {
             spares.push(format!(
                 "The instance {0}, which runs another HSM of this D-TA. Remove it with `dta remove {0}{1}`.",
                 other.name,
@@ -108,23 +128,6 @@ fn spare_hsm_instances(instance: &Instance) -> Vec<String> {
         }
     }
     spares
-}
-
-/// The keys, certificates and passwords that the configuration names, wherever they are.
-fn named_files(instance: &Instance) -> BTreeSet<PathBuf> {
-    let mut named = references::of_instance(instance);
-    named.retain(|it| {
-        ["_file", "_key", "_cert"]
-            .iter()
-            .any(|end| it.key.ends_with(end))
-    });
-
-    let files = named.into_iter().map(|reference| reference.path);
-    let files = files.chain(recovery_key::secret_key_on_machine(instance));
-    files
-        .filter(|it| it.is_file())
-        .map(|it| real_path(&it))
-        .collect()
 }
 
 /// The host and the database's name. The verifier refuses a password in the URL, but this one may never have started.

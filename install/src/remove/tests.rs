@@ -1,11 +1,13 @@
+use std::fs;
 use std::os::unix::fs::symlink;
 
-use cli_support::{InstanceKind, ServerRole};
+use base::text::MAX_FILE_LEN;
+use cli_support::InstanceKind;
 
 use super::leftovers::{SetupCommand, ensure_none};
+use super::moved_instance::unfinished_folder;
 use super::*;
-use crate::backup::recovery_key;
-use crate::testing::{ASKS_FOR_CONSENT, TestDta, TestMachine, assert_refused};
+use crate::testing::{ASKS_FOR_CONSENT, TestMachine, assert_refused};
 
 /// A machine with the smallest D-TA, `east`.
 fn machine_with_east() -> TestMachine {
@@ -19,17 +21,23 @@ fn remove_east(machine: &TestMachine) -> Result {
     remove(&machine.args("east --yes east"))
 }
 
-#[test]
-fn a_record_has_only_plain_absolute_paths() {
-    let record = |path: &str| format!(r#"{{"v":1,"moved":["{path}"],"remains":[]}}"#);
-    let good = record("/etc/dta/east");
-    assert!(RemovalRecord::parse(good.as_bytes()).is_some());
+/// What the latest removal of `east` has printed.
+fn outcome(machine: &TestMachine) -> RemovalOutcome {
+    let east = machine.instance("east");
+    let (suffix, _) = Inventory::take(&east).unwrap().removals.pop_last().unwrap();
+    describe_removal(&east, &suffix).unwrap()
+}
 
-    let bad_paths = ["", "/", "etc/dta/east", "/etc/../home"].map(record);
-    let bad_texts = [good.replace(":1", ":2"), good[..20].to_owned()];
-    for text in bad_paths.iter().chain(&bad_texts) {
-        assert!(RemovalRecord::parse(text.as_bytes()).is_none(), "{text}");
-    }
+fn put_back(outcome: &RemovalOutcome) {
+    let mut shell = Command::new("sh");
+    assert!(
+        shell
+            .arg("-ec")
+            .arg(outcome.put_back.join("\n"))
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
@@ -41,18 +49,21 @@ fn an_instance_is_removed_only_with_its_name_repeated_and_its_files_are_kept() {
     });
 
     remove_east(&machine).unwrap();
-    let folder = finished_folders(&machine.instance("east"))
-        .unwrap()
-        .remove(0);
-    assert_eq!(
-        machine.read(folder.join("var/lib/dta/east/state.db")),
-        "the keys"
-    );
-    assert!(!machine.path("var/lib/dta/east").exists());
+    let first = outcome(&machine);
+    assert_eq!(machine.read(first.renamed[1].join("state.db")), "the keys");
+    assert!(Instance::all(&machine.root).unwrap().is_empty());
+
+    // A successor gets a suffix of its own, even within the same second.
+    machine.write("etc/dta/east/authority.toml", "");
+    machine.write("var/lib/dta/east/state.db", "other keys");
+    remove_east(&machine).unwrap();
+    assert_ne!(outcome(&machine).renamed, first.renamed);
+    put_back(&first);
+    assert_eq!(machine.read("var/lib/dta/east/state.db"), "the keys");
 }
 
 #[test]
-fn a_file_that_another_instance_names_does_not_move_even_through_a_link() {
+fn a_file_that_another_instance_names_keeps_its_name_even_through_a_link() {
     let machine = machine_with_east();
     machine.write("etc/dta/east/tls.key", "");
     machine.write("shared/tls.key", "");
@@ -66,7 +77,7 @@ fn a_file_that_another_instance_names_does_not_move_even_through_a_link() {
     ] {
         let setting = format!("tls_key = '{}'", machine.path(path).display());
         machine.write("etc/dta/west/proxy.toml", setting);
-        machine.assert_refuses("which would move with east", || remove_east(&machine));
+        machine.assert_refuses("which would be renamed with east", || remove_east(&machine));
     }
 }
 
@@ -79,135 +90,65 @@ fn an_instance_that_listens_is_not_removed_and_nobody_is_asked() {
     machine.assert_refuses("a process listens on", || remove(&machine.args("east")));
 
     // The process may have started while the question was open.
-    let mut record = RemovalRecord::read(&machine.root).unwrap();
     machine.assert_refuses("a process listens on", || {
-        carry_out(&machine.instance("east"), &mut record)
+        stop_and_rename(&machine.instance("east"))
     });
 }
 
 #[test]
-fn a_mount_point_is_refused_among_the_paths_to_move() {
-    let machine = TestMachine::new();
-    let mut record = RemovalRecord::read(&machine.root).unwrap();
-    // Every machine has this mount. Adding paths moves nothing.
-    record.moved.push("/proc".into());
-    assert_refused(
-        record.add_current_paths(&machine.instance("east")),
-        "a file system is mounted at /proc",
-    );
-}
-
-#[test]
-fn a_removal_does_not_go_on_beside_another_or_with_a_damaged_record() {
+fn a_directory_that_is_not_at_its_default_path_stays_and_is_listed() {
     let machine = machine_with_east();
-    let unfinished = unfinished_folder(&machine.instance("east"));
-    let lock = create_and_lock(&unfinished).unwrap();
-    machine.assert_refuses("another process is still moving", || remove_east(&machine));
+    let setting = format!("anchor_dir = '{}'", machine.path("anchors").display());
+    machine.write("etc/dta/east/authority.toml", setting);
+    let others = ["anchors/checkpoint", "share/photos"].map(|it| machine.write(it, "theirs"));
+    fs::create_dir_all(machine.path("var/backups/dta")).unwrap();
+    symlink(machine.path("share"), machine.path("var/backups/dta/east")).unwrap();
 
-    drop(lock);
-    machine.write(unfinished.join(RECORD_FILE), "{");
-    machine.assert_refuses("removal.json is damaged", || remove_east(&machine));
-}
-
-#[test]
-fn a_state_that_may_be_another_instances_stays() {
-    let elsewhere = TestMachine::new();
-    let machine = machine_with_east();
-    let shared = format!("state_dir = '{}'", machine.path("shared").display());
-    machine.write("etc/dta/west/authority.toml", shared);
-
-    for state_dir in [machine.path("shared"), elsewhere.path("state")] {
-        let state = machine.write(state_dir.join("state.db"), "");
-        machine.write(
-            "etc/dta/east/authority.toml",
-            format!("state_dir = '{}'", state_dir.display()),
-        );
-
-        let found = Inventory::take(&machine.instance("east")).unwrap();
-        assert!(!found.paths.contains(&state), "{state:?}");
-        assert!(
-            found
-                .remains
-                .concat()
-                .contains("may belong to another instance")
-        );
+    remove_east(&machine).unwrap();
+    let remains = outcome(&machine).remains.concat();
+    for file in others {
+        assert_eq!(machine.read(&file), "theirs");
+        let listed = format!("{}, which others", file.parent().unwrap().display());
+        assert!(remains.contains(&listed), "{remains}");
     }
 }
 
-#[test]
-fn only_the_instances_own_entries_leave_a_shared_directory() {
-    let dta = TestDta::create(
-        "--anchor-dir ~/disk",
-        state::testing::TestKeyMaterial::new(),
-    );
-    let machine = &dta.machine;
-    fs::rename(dta.state_dir(), machine.path("data")).unwrap();
-    machine.edit("etc/dta/east/authority.toml", "var/lib/dta/east", "data");
-    fs::remove_dir(dta.folder()).unwrap();
-    let others = ["backups/photos", "data/photos", "disk/dta-other.checkpoint"]
-        .map(|it| machine.write(it, ""));
-    symlink(machine.path("backups"), dta.folder()).unwrap();
-
-    remove_east(machine).unwrap();
-    let left = ["backups", "data", "disk"].map(|it| entries(&machine.path(it)).unwrap());
-    assert_eq!(left.concat(), others);
+/// Writes the folder in which 0.10.0 has put the state of `east`.
+fn write_moved_state(machine: &TestMachine, folder: &str) {
+    let folder = machine.path("var/lib/dta-removed").join(folder);
+    let record =
+        r#"{"v":1,"moved":["/var/lib/dta/east"],"remains":["The keys in the HSM token vault."]}"#;
+    machine.write(folder.join("removal.json"), record);
+    machine.write(folder.join("var/lib/dta/east/state.db"), "the keys");
 }
 
 #[test]
-fn a_move_keeps_both_versions_of_a_file_that_has_changed_since_its_copy() {
+fn an_instance_that_an_earlier_release_has_moved_can_be_put_back() {
     let machine = TestMachine::new();
-    let lock = File::open(&machine.root).unwrap();
-    for (copied, version) in [("old", "same-length"), ("new, and more", "longer")] {
-        machine.write("source/key", "new");
-        machine.write(format!("{version}/key"), copied);
+    write_moved_state(&machine, "east.2027-01-04T172439Z");
+    write_moved_state(&machine, "east-2.2027-01-05T172439Z");
+    remove_east(&machine).unwrap();
 
-        relocate::move_tree(&machine.path("source"), &machine.path(version), &lock).unwrap();
-        assert_eq!(machine.read(format!("{version}/key")), copied);
-        assert_eq!(machine.read(format!("{version}.2/key")), "new");
-    }
+    let moved = moved_instance::describe(&machine.instance("east"))
+        .unwrap()
+        .unwrap();
+    assert!(moved.renamed[0].ends_with("east.2027-01-04T172439Z"));
+    assert_eq!(moved.remains, ["The keys in the HSM token vault."]);
+    put_back(&moved);
+    assert_eq!(machine.read("var/lib/dta/east/state.db"), "the keys");
 }
 
 #[test]
-fn an_original_is_deleted_only_if_the_copy_has_an_entry_of_its_kind() {
+fn a_removal_that_an_earlier_release_has_begun_is_finished() {
     let machine = TestMachine::new();
-    let lock = File::open(&machine.root).unwrap();
-    let source = machine.path("source");
-    let move_to = |copy| relocate::move_tree(&source, &machine.path(copy), &lock).unwrap();
+    machine.write("etc/dta/east/authority.toml", "# east");
+    write_moved_state(&machine, "east.unfinished");
 
-    // The link reads like the original, until the original is gone.
-    let key = machine.write("source/key", "the keys");
-    fs::create_dir(machine.path("linked")).unwrap();
-    symlink(key, machine.path("linked/key")).unwrap();
-    move_to("linked");
-    assert_eq!(machine.read("linked.2/key"), "the keys");
-
-    fs::create_dir_all(source.join("tokens")).unwrap();
-    machine.write("plain/tokens", "");
-    move_to("plain");
-    assert!(machine.path("plain.2/tokens").is_dir());
-}
-
-#[test]
-fn only_files_that_are_this_instances_alone_leave_the_working_directory() {
-    let machine = TestMachine::new();
-    let [login, other] = ["login", "other"].map(|name| machine.instance(name));
-    for instance in [&login, &other] {
-        machine.write(instance.config_file(ServerRole::Verifier), "");
-    }
-    machine.write("work/login-ceremony/manifest.json", "");
-    let key = machine.path("work/login.recovery-key");
-    recovery_key::configure(&other, &key).unwrap();
-    let found = || working_files::find(&login, &machine.root, &machine.path("work"));
-    assert_eq!(found(), [] as [PathBuf; 0]);
-
-    recovery_key::configure(&login, &key).unwrap();
-    assert_eq!(found(), [] as [PathBuf; 0]);
-
-    fs::remove_dir_all(other.config_dir()).unwrap();
-    assert_eq!(found(), std::slice::from_ref(&key));
-
-    recovery_key::configure(&login, &machine.path("elsewhere.key")).unwrap();
-    assert_eq!(found(), [] as [PathBuf; 0]);
+    remove_east(&machine).unwrap();
+    ensure_none(&machine.instance("east"), SetupCommand::GuidedDta).unwrap();
+    put_back(&outcome(&machine));
+    assert_eq!(machine.read("etc/dta/east/authority.toml"), "# east");
+    assert_eq!(machine.read("var/lib/dta/east/state.db"), "the keys");
 }
 
 #[test]
@@ -257,70 +198,6 @@ fn a_machine_is_prepared_for_a_restore_beside_backups_but_not_during_a_removal()
 }
 
 #[test]
-fn only_the_instances_own_entries_leave_a_directory_behind_a_link() {
-    let dta = TestDta::new();
-    dta.back_up();
-    let machine = &dta.machine;
-
-    let mut others = Vec::new();
-    for (directory, share) in [
-        (dta.folder(), "a"),
-        (dta.state_dir(), "b"),
-        (dta.instance.config_dir(), "c"),
-    ] {
-        let target = machine.path(share).join("east");
-        fs::create_dir(machine.path(share)).unwrap();
-        fs::rename(&directory, &target).unwrap();
-        symlink(&target, &directory).unwrap();
-        others.push(machine.write(target.join("payroll.tar"), ""));
-    }
-    machine.write("b/east/key-names.json", "");
-
-    remove_east(machine).unwrap();
-    let left = ["a/east", "b/east", "c/east"].map(|it| entries(&machine.path(it)).unwrap());
-    assert_eq!(left.concat(), others);
-}
-
-#[test]
-fn a_link_to_a_directory_of_another_name_is_removed_without_its_files() {
-    let machine = machine_with_east();
-    let state = machine.path("var/lib/dta/east");
-    fs::rename(&state, machine.path("shared")).unwrap();
-    symlink(machine.path("shared"), &state).unwrap();
-
-    remove_east(&machine).unwrap();
-    assert!(!state.is_symlink());
-    assert_eq!(machine.read("shared/state.db"), "the keys");
-
-    let folder = finished_folders(&machine.instance("east"))
-        .unwrap()
-        .remove(0);
-    let remains = RemovalRecord::read(&folder).unwrap().remains.concat();
-    assert!(remains.contains("It may hold files of others"), "{remains}");
-}
-
-#[test]
-fn every_file_of_a_login_services_state_leaves_a_shared_directory() {
-    let machine = TestMachine::new();
-    let setting = format!("state_dir = '{}'", machine.path("data").display());
-    machine.write("etc/dta/east/verifier.toml", setting);
-    for ending in [
-        "db",
-        "db-wal",
-        "replaced-1.db",
-        "replaced-2.db-wal",
-        "refunds",
-        "upgraded",
-    ] {
-        machine.write(format!("data/login.{ending}"), "");
-    }
-    let other = machine.write("data/login.html", "");
-
-    remove_east(&machine).unwrap();
-    assert_eq!(entries(&machine.path("data")).unwrap(), [other]);
-}
-
-#[test]
 fn a_guard_that_cannot_look_refuses() {
     let machine = machine_with_east();
     assert_refused(
@@ -345,10 +222,7 @@ fn a_guard_that_cannot_look_refuses() {
 
     fs::remove_file(neighbour).unwrap();
     symlink("north", machine.path("etc/dta/north")).unwrap();
-    assert_refused(
-        remove_east(&machine),
-        "north, so the removal may not be safe",
-    );
+    assert_refused(remove_east(&machine), "dta/north");
 }
 
 #[test]
@@ -356,9 +230,7 @@ fn a_removal_refuses_if_it_cannot_list_the_units() {
     let machine = machine_with_east();
     fs::create_dir_all(machine.path("etc/systemd")).unwrap();
     symlink("system", machine.path("etc/systemd/system")).unwrap();
-    machine.assert_refuses("system, so the removal may not be safe", || {
-        remove_east(&machine)
-    });
+    machine.assert_refuses("cannot read", || remove_east(&machine));
 }
 
 #[test]
@@ -368,16 +240,13 @@ fn an_instance_with_damaged_files_is_removed_and_each_file_is_named() {
         ["authority", "hsm"].map(|it| machine.write(format!("etc/dta/east/{it}.toml"), "= ["));
     remove_east(&machine).unwrap();
 
-    let folder = finished_folders(&machine.instance("east"))
-        .unwrap()
-        .remove(0);
-    let remains = RemovalRecord::read(&folder).unwrap().remains.concat();
+    let RemovalOutcome {
+        renamed, remains, ..
+    } = outcome(&machine);
     for file in files {
-        assert!(!file.exists());
-        assert!(
-            remains.contains(&format!("Whatever {} names", file.display())),
-            "{remains}"
-        );
+        let file = renamed[0].join(file.file_name().unwrap());
+        let listed = format!("Whatever {} names", file.display());
+        assert!(remains.concat().contains(&listed), "{remains:?}");
     }
 }
 

@@ -43,7 +43,6 @@ use self::args::ensure_no_flags;
 use self::backup_source::BackupSource;
 use self::progress::ChosenBackup;
 pub(crate) use self::progress::{is_over, is_restore_using_folder};
-pub(crate) use self::state_swap::is_restore_entry;
 use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};
 use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;

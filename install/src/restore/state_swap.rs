@@ -19,13 +19,6 @@ const REPLACED_PREFIX: &str = "replaced-";
 const INCOMING_DIR: &str = "incoming";
 const ARRIVED_DIR: &str = "arrived";
 
-/// Whether a restore writes an entry of this name to a D-TA's state directory.
-pub(crate) fn is_restore_entry(name: &str) -> bool {
-    let replaced_at = name.strip_prefix(REPLACED_PREFIX);
-    [INCOMING_DIR, ARRIVED_DIR].contains(&name)
-        || replaced_at.is_some_and(|it| it.parse::<u64>().is_ok())
-}
-
 pub(super) struct StagingDirs {
     pub(super) state_dir: PathBuf,
     /// This directory exists before the intent is recorded. So without it, `state.db` is the new one.

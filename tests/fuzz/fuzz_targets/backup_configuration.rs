@@ -1,7 +1,6 @@
-//! The configuration in a backup folder, and a removal's record: parsing never panics, and what was parsed round-trips.
+//! The configuration in a backup folder: parsing never panics, and what was parsed round-trips.
 #![no_main]
 
-use install::RemovalRecord;
 use install::backup::ConfigBackup;
 use libfuzzer_sys::fuzz_target;
 
@@ -9,10 +8,6 @@ fuzz_target!(|bytes: &[u8]| {
     if let Some(stamped) = server_support::backup_stamps::BackupStamp::parse(bytes) {
         let again = server_support::backup_stamps::BackupStamp::parse(stamped.to_line().as_bytes());
         assert_eq!(again, Some(stamped));
-    }
-
-    if let Some(record) = RemovalRecord::parse(bytes) {
-        assert!(record.moved.iter().all(|path| path.is_absolute()));
     }
 
     match ConfigBackup::parse(bytes) {

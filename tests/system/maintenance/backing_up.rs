@@ -63,7 +63,7 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     );
     assert_output_contains(
         east.findings("backup"),
-        "holders; have the holders run `dta unlock east",
+        "run `dta unlock --instance east --root",
     );
 
     east.sh(&format!(

@@ -311,7 +311,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
     wait_for("the refusal", || {
         login
             .findings("D-TA")
-            .contains("pass the file to `dta login change --instance login")
+            .contains("pass the file to `dta login change")
     });
     west.answer();
     assert_output_contains(

@@ -32,6 +32,14 @@ fn init_tries_the_library_before_it_asks_for_anything_else() {
     assert_output_contains(&mistyped, "vault");
     assert_output_contains(init("vault").failed(2), "pass --pin-file");
 
+    // The loader finds a bare name.
+    let module = hsm::harness::softhsm_module().unwrap();
+    let bare = east.sh(&format!(
+        "mkdir lib; ln -s {module:?} lib/libvendor.so
+         LD_LIBRARY_PATH=$PWD/lib dta init east --module libvendor.so --token-label vault --root ."
+    ));
+    assert_output_contains(bare.failed(2), "pass --pin-file");
+
     // The dynamic linker's own words.
     east.sh("echo text >text.so").ok();
     let broken = east.sh("dta init east --module text.so --token-label vault --root .");

@@ -1,7 +1,6 @@
 //! `dta remove`, and a set-up that meets the files of an earlier instance.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 
 use super::{DeployedMachine, TestDeployment, assert_output_contains};
 use crate::common::process::free_port;
@@ -9,7 +8,6 @@ use crate::common::pty::{Pty, PtyOptions};
 use crate::instances::guided_setup::{WAITING, json};
 
 const REMOVE: &str = "dta remove east --root . --yes east";
-const FOLDER: &str = "var/lib/dta-removed/east.2*";
 
 /// `dta init` as in the tutorial, with all its files in the working directory.
 fn init_command(flags: &str) -> String {
@@ -28,18 +26,18 @@ fn initialised(world: &TestDeployment, flags: &str) -> DeployedMachine {
 }
 
 impl DeployedMachine {
-    /// The names of all files that have not moved.
+    /// The names of the machine's files that are not renamed. The files of the working directory are left out.
     fn files_in_place(&self) -> String {
-        self.sh("find . -name dta-removed -prune -o ! -type d -print | sort")
+        self.sh("find */ -name '*.removed-*' -prune -o ! -type d -print | { grep -v '^east-' || true; } | sort")
             .ok()
     }
 
-    /// The owner, mode and content of each file below `directory`.
-    fn fingerprints(&self, directory: &str) -> String {
-        let each = "find . -type f ! -name removal.json";
-        self.sh(&format!(
-            "cd {directory}; {{ {each} -printf '%p %u %m\\n'; {each} -exec sha256sum {{}} +; }} | sort"
-        ))
+    /// The owner, mode and content of each file, under its name before any removal.
+    fn fingerprints(&self) -> String {
+        self.sh(
+            r"{ find . -printf '%p %u %m\n'; find . -type f -exec sha256sum {} +; } |
+              sed 's/\.removed-[^/]*Z\.old//' | sort",
+        )
         .ok()
     }
 }
@@ -52,14 +50,8 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
     east.sh(&init).failed(WAITING);
     east.start();
     east.sh(&init).ok();
-    east.sh("echo '# today: dta init east' >east-init.log
-         reshare='dta reshare --root . --yes'
-         for epoch in 2 3; do
-           $reshare --holder-key alice.holder --passphrase-file ../pass --share $(ls east-*/*-$((epoch - 1))-1-1.share)
-         done
-         $reshare || test $? = 6; $reshare --cancel; $reshare || test $? = 6
-         ls east-reshare-3/manifest-3.json east-reshare-4.cancelled-1 east-reshare-4-request.txt
-         mv east-reshare-2 east-handover; mv east-reshare-2.toml east-handover.toml")
+    east.sh("dta reshare --root . --yes --holder-key alice.holder --passphrase-file ../pass --share east-ceremony/*.share
+         touch east-handover.toml east-2-unlock-bob.share")
         .ok();
 
     let refusal = east.sh(REMOVE).failed(6);
@@ -72,50 +64,53 @@ fn a_removed_trial_keeps_every_file_and_leaves_room_for_a_fresh_one() {
          ln -s /lib/systemd/system/dta@.target multi-user.target.wants/dta@east.target")
         .ok();
 
-    // The folder is on another file system, so each file is copied.
-    let before = east.fingerprints(".");
-    symlink(
-        world.path().join("away"),
-        east.root.join("var/lib/dta-removed"),
-    )
-    .unwrap();
+    let before = east.fingerprints();
     let removed = json(east.sh(&format!("{REMOVE} --json")));
-    assert_eq!(removed["remains"], serde_json::json!([]));
     assert_eq!(east.files_in_place(), "");
-    assert_eq!(east.fingerprints(FOLDER), before);
-    assert_eq!(east.sh(&format!("stat -c %a {FOLDER}")).ok(), "700\n");
+    assert_eq!(east.fingerprints(), before);
     assert_eq!(json(east.sh(&format!("{REMOVE} --json"))), removed);
+    assert_output_contains(
+        east.sh("dta doctor --root .").failed(1),
+        "no instance is set up",
+    );
 
-    east.sh(&init).failed(WAITING);
+    // The removal and the next set-up name the same files, and moving those is enough.
+    let refusal = east.sh(&init).failed(6);
+    let (_, listed) = refusal.split_once("try: move ").unwrap();
+    let (listed, _) = listed.split_once(" to another directory").unwrap();
+    assert_output_contains(removed["remains"].to_string(), listed);
+    for part in [
+        "east-ceremony",
+        "east-handover.toml",
+        "east-plan.toml",
+        "east-reshare-2",
+        ".share",
+    ] {
+        assert_output_contains(listed, part);
+    }
+    assert!(!listed.contains("bob"), "{listed}");
     east.sh(&format!(
-        "for file in alice.holder.pub east-ceremony/authority.vkey; do
-           test -e $file; if cmp -s $file {FOLDER}/$file; then exit 1; fi
-         done"
+        "mkdir ../earlier; mv {} ../earlier",
+        listed.replace(',', "")
     ))
     .ok();
+
+    east.sh(&init).failed(WAITING);
+    east.start();
+    east.sh(&init).ok();
 }
 
 #[test]
-fn a_removed_instance_is_put_back_with_the_modes_of_its_parents() {
+fn a_removed_instance_is_put_back_by_the_printed_commands() {
     let world = TestDeployment::new();
     let east = initialised(&world, "");
-    let modes =
-        "find . -name dta-removed -prune -o ! -name removal.json -printf '%p %u %m\\n' | sort";
-    let before = east.sh(&format!("chmod 751 var; {modes}")).ok();
+    let before = east.files_in_place();
 
     let printed = east.sh(REMOVE).ok();
     assert_output_contains(&printed, "To put it back, run");
-    assert_eq!(east.sh("stat -c %a var/lib/dta-removed").ok(), "700\n");
-    for command in printed.lines().filter(|line| line.starts_with("  tar ")) {
-        east.sh(command).ok();
-    }
-    assert_eq!(east.sh(modes).ok(), before);
-
-    east.sh(&format!(
-        "rm -r var/lib/dta-removed; {REMOVE}; cp -a {FOLDER}/. ."
-    ))
-    .ok();
-    assert_eq!(east.sh(modes).ok(), before);
+    let commands = Vec::from_iter(printed.lines().filter(|line| line.starts_with("  mv ")));
+    east.sh(&commands.join("\n")).ok();
+    assert_eq!(east.files_in_place(), before);
 }
 
 #[test]
@@ -153,52 +148,29 @@ fn a_removal_needs_the_name_twice() {
 fn a_removal_that_is_killed_at_any_step_is_finished_by_the_next() {
     let world = TestDeployment::new();
     let east = initialised(&world, "");
-    let before = east.fingerprints(".");
-    east.sh("cp -a . ../pristine").ok();
+    east.sh("rm -r east-*; cp -a . ../pristine").ok();
+    let before = east.fingerprints();
 
-    // Across file systems, `unlinkat` deletes the originals.
-    for (call, is_across) in [("/^rename", false), ("/^rename", true), ("unlinkat", true)] {
-        let link = if is_across {
-            "ln -s $PWD/../away var/lib/dta-removed"
-        } else {
-            ""
-        };
-        let stride = if is_across { 3 } else { 1 };
-        let mut kills = 0;
-        for count in (1..).step_by(stride) {
-            east.sh(&format!(
-                "rm -rf ./* ../away/*; cp -a ../pristine/. .; {link}"
-            ))
-            .ok();
-            let killed = east.sh(&format!(
-                "strace -o /dev/null -e inject={call}:signal=KILL:when={count} \"$0\" remove east --root . --yes east"
-            ));
-            if killed.code == 0 {
-                break;
-            }
-            kills += 1;
-            assert!(kills < 100, "the removal never succeeds");
-
-            let refusal = east.sh(&init_command("")).failed(6);
-            assert_output_contains(refusal, "the removal of east is not finished");
-            east.sh(REMOVE).ok();
-            assert_eq!(east.files_in_place(), "", "{call} {count}");
-            assert_eq!(east.fingerprints(FOLDER), before, "{call} {count}");
+    // A run that is killed at its first rename has changed nothing.
+    for count in 2.. {
+        east.sh("rm -rf ./*; cp -a ../pristine/. .").ok();
+        let killed = east.sh(&format!(
+            "strace -o /dev/null -e inject=/^rename:signal=KILL:when={count} \"$0\" remove east --root . --yes east"
+        ));
+        if killed.code == 0 {
+            assert!(count > 5, "only {count} renames");
+            break;
         }
-        assert!(kills > 3, "{call}");
+        assert!(count < 100, "the removal never succeeds");
+
+        let refusal = east.sh(&init_command("")).failed(6);
+        assert_output_contains(refusal, "run `dta remove east --root");
+        east.sh(REMOVE).ok();
+        assert_eq!(east.files_in_place(), "", "{count}");
+        assert_eq!(east.fingerprints(), before, "{count}");
+        let suffixes = "find . -name '*.removed-*' | sed 's/.*removed-//' | sort -u | wc -l";
+        assert_eq!(east.sh(suffixes).ok(), "1\n", "{count}");
     }
-}
-
-#[test]
-fn a_removal_leaves_a_namesakes_share_of_another_d_ta() {
-    let world = TestDeployment::new();
-    let east = initialised(&world, "");
-    let other = format!("west-unlock-alice-{}-1-1-1.share", "7".repeat(32));
-    east.sh(&format!("cp east-unlock-alice-*.share {other}"))
-        .ok();
-
-    east.sh(REMOVE).ok();
-    assert_eq!(east.files_in_place(), format!("./{other}\n"));
 }
 
 #[test]
@@ -211,7 +183,6 @@ fn a_removal_leaves_what_is_not_the_instances_alone() {
          touch disk/theirs etc/dta/tunnels/mqtt.toml etc/systemd/system/dta-hsm@east-2.service.d/a.conf
          rmdir var/backups/dta/east; ln -s $PWD/disk var/backups/dta/east
          sed -i 's|^module.*|module = "/opt/vendor/p11.so"|' etc/dta/east/hsm.toml
-         sed 's/^authority = .*/authority = "west"/' east-plan.toml >west-plan.toml
          cp etc/dta/east/authority.toml etc/dta/east-2"#)
         .ok();
 
@@ -221,7 +192,7 @@ fn a_removal_leaves_what_is_not_the_instances_alone() {
     east.sh("cp -a etc/systemd/system/dta-hsm@east-2.service.d ..")
         .ok();
     let printed = east.sh("dta remove east-2 --root . --yes east-2").ok();
-    assert_output_contains(printed, "because it may belong to another instance");
+    assert_output_contains(printed, "var/lib/dta/east,");
     east.sh(
         "test -e var/lib/dta/east/state.db; test $(ls ../anchors | wc -l) = 2
          mv ../dta-hsm@east-2.service.d etc/systemd/system",
@@ -229,25 +200,16 @@ fn a_removal_leaves_what_is_not_the_instances_alone() {
     .ok();
 
     let printed = east.sh(REMOVE).ok();
-    for remains in [
-        "The keys in the HSM token",
-        "was a link",
-        "The other files in",
-    ] {
+    for remains in ["The keys in the HSM token", "/disk,", "/anchors,"] {
         assert_output_contains(&printed, remains);
     }
-    assert_eq!(east.sh("ls ../anchors").ok(), "dta-other.checkpoint\n");
-    // Her share stays with her key.
-    east.sh("rm east-unlock-alice-*.share").ok();
+    east.sh("test $(ls ../anchors | wc -l) = 2").ok();
     assert_eq!(
         Vec::from_iter(east.files_in_place().lines()),
         [
-            "./alice.holder",
-            "./alice.holder.pub",
-            "./disk/theirs",
-            "./etc/dta/tunnels/mqtt.toml",
-            "./etc/systemd/system/dta-hsm@east-2.service.d/a.conf",
-            "./west-plan.toml"
+            "disk/theirs",
+            "etc/dta/tunnels/mqtt.toml",
+            "etc/systemd/system/dta-hsm@east-2.service.d/a.conf",
         ]
     );
 
@@ -258,19 +220,25 @@ fn a_removal_leaves_what_is_not_the_instances_alone() {
 }
 
 #[test]
-fn a_removal_empties_a_mount_point_and_refuses_a_mount_further_in() {
+fn a_removal_leaves_a_mounted_directory_and_set_up_names_it() {
     let world = TestDeployment::new();
     let east = initialised(&world, "");
-    let with_mount = |directory: &str| {
+    let with_mount = |directory: &str, command: &str| {
+        let arguments = command.strip_prefix("dta ").unwrap();
         east.sh(&format!(
-            "unshare --map-root-user --mount sh -ec 'mount --bind {directory} {directory}
-             \"$0\" remove east --root . --yes east' \"$0\""
+            "unshare --map-root-user --mount sh -ec 'mount --bind {directory} {directory}; \"$0\" {arguments}' \"$0\""
         ))
     };
 
-    let refusal = with_mount("var/lib/dta/east/audit").failed(6);
+    let refusal = with_mount("etc/dta/east", REMOVE).failed(6);
     assert_output_contains(refusal, "a file system is mounted at");
-    assert_output_contains(with_mount("var/lib/dta/east").ok(), "The empty mount point");
+    assert_output_contains(with_mount("var/lib/dta/east/audit", REMOVE).ok(), "mounted");
+    east.sh("test -e var/lib/dta/east/state.db; test ! -e etc/dta/east")
+        .ok();
+
+    let refusal = with_mount("var/lib/dta/east", &init_command("")).failed(6);
+    assert_output_contains(refusal, "try: unmount or empty");
+    east.sh(REMOVE).ok();
     assert_eq!(east.files_in_place(), "");
 }
 
@@ -295,14 +263,10 @@ fn set_up_lists_all_leftovers_of_a_d_ta_before_it_writes() {
         assert_eq!(east.files_in_place(), before);
     }
 
-    // Run elsewhere, the removal cannot know of this directory.
-    east.sh("cd ..; dta remove east --root east --yes east")
-        .ok();
-    let refusal = east.sh(&init_command("")).failed(6);
-    for part in ["east-plan.toml", "east-ceremony", "alice.holder"] {
-        assert_output_contains(&refusal, part);
-    }
-    east.sh(REMOVE).ok();
+    east.sh(&format!(
+        "{REMOVE}; rm -r east-ceremony east-plan.toml east-*.share"
+    ))
+    .ok();
     assert_eq!(east.files_in_place(), "");
     east.sh(&init_command("")).failed(WAITING);
 }
@@ -374,7 +338,12 @@ fn a_new_login_service_takes_nothing_of_an_earlier_one() {
         assert_output_contains(&refusal, part);
     }
     login.sh("dta remove login --root . --yes login").ok();
-    assert_eq!(login.files_in_place(), "./east.answer\n./login.request\n");
+    assert_eq!(login.files_in_place(), "");
+    assert_output_contains(
+        login.sh(&request).failed(6),
+        "try: move login.recovery-key to",
+    );
+    login.sh("rm login.recovery-key").ok();
 
     login.sh(&request).ok();
     accept("second");

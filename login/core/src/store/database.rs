@@ -10,12 +10,11 @@ use std::time::Instant;
 use base::sync::lock;
 
 use super::bookkeeping::PastPinCounts;
-use super::pin_attempt_refunds::{self, RefundQueue};
+use super::pin_attempt_refunds::RefundQueue;
 use super::rollback_marks::rollback_error;
 use super::row_key::{RowMacKey, unwrapping_keys, wrapping_keys};
 use super::state_dir::{
-    ANCHOR_FILE, APPLICATIONS_FILE, DATABASE_FILE, LoginStateDir, REPLACED_PREFIX, SCRATCH_PREFIX,
-    SQLITE_SUFFIXES, read_anchor,
+    ANCHOR_FILE, APPLICATIONS_FILE, DATABASE_FILE, LoginStateDir, SQLITE_SUFFIXES, read_anchor,
 };
 use super::upgrade::FINGERPRINTS_FILE;
 use super::witnesses::VerifierDowntime;
@@ -133,14 +132,6 @@ impl LoginDatabase {
         database
             .into_iter()
             .chain([ANCHOR_FILE, APPLICATIONS_FILE, FINGERPRINTS_FILE].map(str::to_owned))
-    }
-
-    /// Whether the database ever writes a file of this name to the state directory.
-    pub fn is_own_file(name: &str) -> bool {
-        Self::files().any(|file| file == name)
-            || name == pin_attempt_refunds::FILE
-            || name.starts_with(REPLACED_PREFIX)
-            || name.starts_with(SCRATCH_PREFIX)
     }
 
     /// Whether other verifiers may use it too.

@@ -21,9 +21,9 @@ pub(super) const ANCHOR_FILE: &str = "login.anchor";
 pub(super) const APPLICATIONS_FILE: &str = "login.applications";
 /// The database, and the files that SQLite keeps beside it.
 pub(super) const SQLITE_SUFFIXES: [&str; 4] = ["", "-journal", "-wal", "-shm"];
-pub(super) const SCRATCH_PREFIX: &str = ".login-scratch-";
+const SCRATCH_PREFIX: &str = ".login-scratch-";
 /// A database that a restore has replaced is called `login.replaced-N.db`.
-pub(super) const REPLACED_PREFIX: &str = "login.replaced-";
+const REPLACED_PREFIX: &str = "login.replaced-";
 
 pub(super) struct LoginStateDir {
     directory: PathBuf,

@@ -30,11 +30,6 @@ const SET_UP_MARKER: &str = "database-made";
 const OLDER_COPY: &str = "the database is a backup or an older copy, or may be one: its invitations and sessions were ended. \
     `dta status` shows the alarm, and what to check";
 
-/// Whether a verifier writes an entry of this name to `state_dir`.
-pub fn is_state_entry(name: &str) -> bool {
-    name == SEEN_DIR || LoginDatabase::is_own_file(name)
-}
-
 /// `path` is that of `verifier.toml`.
 pub(super) fn open(loaded: &LoadedVerifierConfig, path: &Path) -> Result<LoginDatabase> {
     let directory = &loaded.config.state_dir;

@@ -9,6 +9,7 @@ use base::files::{self, DraftFile, FileVisibility};
 use base::text::MAX_FILE_LEN;
 use base::time::{Timestamp, unix_seconds};
 use base::{Result, sha256};
+use cli_support::instance_files::{entries, may_exist};
 use client::LoggedRequest;
 use serde::{Deserialize, Serialize};
 use wire::api::AuthorityIdHex;
@@ -52,7 +53,7 @@ impl DeclaredKeys {
     /// If the files disagree, the later time counts.
     fn read_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
-        for file in paths.into_iter().filter(|file| file.exists()) {
+        for file in paths.into_iter().filter(|file| may_exist(file)) {
             let text = files::read_text(&file, MAX_FILE_LEN)?;
             for (number, line) in (1..)
                 .zip(text.lines())
@@ -152,7 +153,7 @@ impl LogProgressFile {
     /// The files of all customers, for when the D-TA cannot say which one this is.
     pub(super) fn list(seen_dir: &Path, authority: AuthorityIdHex) -> Result<Vec<Self>> {
         let start = format!("dta-{authority}.");
-        let mut found = cli_support::instance_files::entries(seen_dir)?;
+        let mut found = entries(seen_dir)?;
         found.retain(|file| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             name.starts_with(&start) && name.ends_with(".statement")
