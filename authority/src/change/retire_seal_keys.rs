@@ -23,7 +23,7 @@ use crate::hsm::verified_token::VerifiedToken;
 
 /// Why a key that is [in no history](is_in_no_history) stays.
 pub(super) const KEPT_KEY: &str = "an earlier release has left an old seal key, which the backups from before its last \
-    change need, together with the old shares. Check a later off-site backup with `dta restore --check`, and then run \
+    change need, together with the old shares. Check a later off-site backup with `dta restore DIR --check`, and then run \
     `dta reshare --forget-earlier-backups`";
 
 /// The result of destroying obsolete keys.

@@ -92,10 +92,13 @@ fn each_reshare_extends_the_holders_history_until_a_plan_forgets_it() {
 fn a_run_after_a_killed_one_finishes_that_reshare_and_no_other() {
     let world = TestDeployment::new();
     let east = dta_without_copy(&world);
+    east.sh("dta reshare --root . --yes --remove east --add stick/heir.holder.pub")
+        .failed(UNANSWERED);
+    east.sh("cp east-reshare-2-request.txt ..").ok();
     reshare(&east).ok();
 
     // A run that is killed after its commit leaves the request.
-    let cancel = east.sh("touch east-reshare-2-request.txt; dta reshare --root . --cancel");
+    let cancel = east.sh("cp ../east-reshare-2-request.txt .; dta reshare --root . --cancel");
     assert_output_contains(cancel.failed(6), "already committed");
 
     let next = "dta reshare --root . --yes --remove heir --add ../east.holder.pub";

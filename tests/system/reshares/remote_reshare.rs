@@ -237,8 +237,11 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     }
     dta.operator("lock").ok();
     for (name, number) in [("new-3", 3), ("old-1", 1)] {
-        let mut shares = std::fs::read_dir(dta.path(&format!("{name}-share"))).unwrap();
-        let share = shares.next().unwrap().unwrap().path();
+        let files = std::fs::read_dir(dta.path(&format!("{name}-share"))).unwrap();
+        let mut files = files.map(|file| file.unwrap().path());
+        let share = files
+            .find(|file| file.extension().unwrap() == "share")
+            .unwrap();
         assert_knows_its_manifest(&plan.key(number), || drop(plan.enter(&share, number).ok()));
     }
     assert_eq!(dta.status()["state"], "unlocked");
@@ -589,6 +592,7 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
         .map(|file| file.unwrap().path())
         .collect();
     names.sort();
+    names.retain(|name| name.extension().unwrap() != "history");
     assert_eq!(names.len(), 2, "{names:?}");
     plan.answer_of_old(&request, 1).ok();
     plan.answer_of_old(&request, 2).ok();
