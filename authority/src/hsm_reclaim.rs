@@ -86,9 +86,10 @@ pub fn reclaim_stopped(
     let (log, recovered) = opened.map_err(AuthorityStartError::from)?;
 
     // A reclaim overwrites the tokens' anchors, so only the log is left to reveal a rolled-back state.
-    compare_registry(&mut state, &recovered)?;
+    let restore = log.pending_restore(&recovered)?;
+    compare_registry(&mut state, &recovered, restore)?;
     ensure_manifest_not_rolled_back(chain, &recovered)?;
-    if log.pending_restore(&recovered)?.is_some() {
+    if restore.is_some() {
         let what = "this machine was restored, and cannot claim an HSM before its first unlock";
         return Err(conflict(what).remedy_is(
             "if every other machine of this D-TA is permanently shut down, have the holders unlock this machine",

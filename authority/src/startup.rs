@@ -179,7 +179,7 @@ pub(crate) fn open(
         Default::default()
     };
 
-    let agreed = compare_registry(&mut state, &recovered).and_then(|unlogged| {
+    let agreed = compare_registry(&mut state, &recovered, restore).and_then(|unlogged| {
         ensure_seal_keys_not_destroyed(&keys, state.chain(), unlogged)?;
         ensure_manifest_not_rolled_back(state.chain(), &recovered)?;
         Ok(unlogged)
@@ -302,6 +302,7 @@ fn check_hsm_comparison(outcome: Result<(), HsmTokenError>) -> Result<bool, Auth
 pub(crate) fn compare_registry(
     state: &mut StateDir,
     recovered: &OpenLogReport,
+    restore: Option<PendingRestore>,
 ) -> Result<Option<UnloggedGenerations>, AuthorityStartError> {
     let known = &recovered.registry;
     let session = known.session.as_deref().and_then(|id| {
@@ -309,10 +310,11 @@ pub(crate) fn compare_registry(
         hex::decode_to_slice(id, &mut session).ok()?;
         Some(session)
     });
+    let resealing = restore.filter(|restore| restore.earlier.is_some());
     let logged = LoggedRegistryPosition {
         generation: known.generation,
         root: known.root.map(|Hex(root)| root),
-        session,
+        session: session.or(resealing.map(|restore| restore.resealing_session())),
         latest: known.latest,
     };
 

@@ -142,6 +142,11 @@ impl Controller {
             }
             AuthorityPhase::Stopping => return conflict("the authority is stopping"),
         }
+        // Until its first unlock, such a state is not under the K that a drill derives.
+        let restore = self.shared.status.pending_restore();
+        if restore.is_some_and(|restore| restore.earlier.is_some()) {
+            return conflict("this D-TA was restored with a key history, so unlock it first");
+        }
         if controller.drills.open.is_some() {
             let problem = Problem::new(ProblemType::Conflict, "a drill is already open");
             let remedy =
@@ -170,8 +175,7 @@ impl Controller {
         }
         if theirs.set_id() != ours.set_id() {
             let detail = format!(
-                "the backup is from epoch {}, but the current epoch is {}: only the recovery quorum \
-                 can still decrypt the backup",
+                "the backup is from epoch {}, but the current epoch is {}, and a drill tests only that one",
                 theirs.epoch(),
                 ours.epoch()
             );
@@ -185,7 +189,7 @@ impl Controller {
         if backup.chain().current().hash() != chain.current().hash() {
             let problem = Problem::new(
                 ProblemType::Conflict,
-                "the backup was made before an HSM was added or removed, so it can no longer be restored",
+                "the backup was made before an HSM was added or removed",
             );
             let remedy = "use a backup made after the last `dta hsm add` or `dta hsm remove`";
             return Err(with_remedy(problem, Some(remedy)));

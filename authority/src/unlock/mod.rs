@@ -15,7 +15,7 @@ use base::error::error_chain;
 use operator_protocol::log_names::{logged_sets, manifest_powers};
 use operator_protocol::operator::{AcceptedShare, SessionReply, ShareSubmitReply, StatusReport};
 use operator_protocol::session::{QuorumSession, SessionPurpose, ShareEnvelope, SignedSession};
-use quorum::{CombineSharesError, ManifestChain};
+use quorum::{CombineSharesError, Epoch, ManifestChain};
 use state::{
     CustomerRegistry, HsmUnwrapError, LockMemoryError, SealContext, SealError, SealingKey,
     StateDir, StateError, unwrap_k_hsm,
@@ -151,7 +151,12 @@ impl Controller {
 
         // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
         let created = self.shared.log.time().unix_seconds();
-        let opened = open_keyring(&unlocking.session, &controller.state, &self.shared, created);
+        let opened = open_keyring(
+            &unlocking.session,
+            &mut controller.state,
+            &self.shared,
+            created,
+        );
         let (key, mut keyring) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -328,7 +333,7 @@ fn still_sealed(problem: Problem, reason: &str) -> Problem {
 /// Opens both locks and every sealed key, or nothing. Waits for the HSM. After a failure the session still holds its shares.
 fn open_keyring(
     session: &QuorumSession,
-    state: &StateDir,
+    state: &mut StateDir,
     shared: &ControllerComponents,
     created: u64,
 ) -> Result<(SealingKey, UnlockedKeyring), UnlockError> {
@@ -336,6 +341,12 @@ fn open_keyring(
     let key = open_both_locks(session, state, token)?;
     // While the session was open, another machine may have taken a token, or a spare may have come back.
     compare_log_with_all_hsms(shared, state.chain())?;
+
+    if let Some(restore) = shared.status.pending_restore()
+        && let Some((epoch, Hex(root))) = restore.earlier
+    {
+        state.reseal_restored(&key, Epoch::new(epoch), root, restore.resealing_session())?;
+    }
 
     let registry = state.unlock(&key)?;
     // This reads all rows again. Doing so first lets the keyring reuse their memory.

@@ -22,8 +22,8 @@ use crate::terminal::screens;
 
 /// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock shares remain.
 ///
-/// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. To restore a backup that
-/// predates a reshare, the HSM must still have the backup's seal key.
+/// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup that predates a
+/// reshare needs --history.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("log").required(true),
@@ -39,6 +39,9 @@ pub struct RestoreStateArgs {
     /// The backup that `dta backup` wrote.
     #[arg(long, value_name = "FILE")]
     backup: PathBuf,
+    /// For a backup from before a reshare: the .history file that today's holders keep with their shares.
+    #[arg(long, value_name = "FILE")]
+    history: Option<PathBuf>,
     /// The state directory to create; it must be new or empty.
     #[arg(long, value_name = "DIR")]
     state_dir: PathBuf,
@@ -63,7 +66,7 @@ pub struct RestoreStateArgs {
     /// directory still exists.
     #[arg(long, value_name = "DIR")]
     anchor_dir: Option<PathBuf>,
-    /// Discard the changes that were made after the backup, even a change of HSMs, or a reshare that never got off-site.
+    /// Discard the changes that were made after the backup, even a change of HSMs.
     #[arg(long)]
     accept_older: bool,
 }
@@ -71,6 +74,7 @@ pub struct RestoreStateArgs {
 pub(crate) fn run(args: RestoreStateArgs) -> Result {
     let _owner = ChownOnDrop::for_entries(&args.state_dir, &STATE_ENTRIES);
     let backup = read_backup(&args.backup)?;
+    let history = restore::read_history(args.history.as_deref(), &backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();
     let spares: Vec<_> = args
@@ -81,6 +85,7 @@ pub(crate) fn run(args: RestoreStateArgs) -> Result {
 
     let request = RestoreInputs {
         backup: &backup,
+        history: history.as_ref(),
         hsm: &hsm,
         spares: &spares,
         state_dir: &args.state_dir,
@@ -113,6 +118,13 @@ pub(crate) fn run(args: RestoreStateArgs) -> Result {
         }
         failure.error
     })?;
+    if history.is_some_and(|file| super::key_history::may_be_uncommitted(&file, &hsm)) {
+        print_diagnostic(
+            "warning: ",
+            "the HSM still has the previous seal key, so this history's reshare may never have taken effect. If the \
+             holders lack their new shares, restore again with the earlier .history file, or with none.",
+        );
+    }
     print_report(&args, &restored)
 }
 

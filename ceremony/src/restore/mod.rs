@@ -7,6 +7,7 @@
 //! An anchor directory is written only if it has no checkpoint of a log that goes on.
 
 pub(crate) mod command;
+mod key_history;
 mod log_records;
 pub(crate) mod steps;
 
@@ -23,18 +24,20 @@ use base::error::{ErrorContext, conflict, failed, refused};
 use base::files::low_level::{self, NewFileOwner};
 use base::{Error, Hex, Result};
 use hsm::{HsmClient, HsmError};
+use operator_protocol::change::KeyHistoryFile;
 use operator_protocol::change::hsms::node_on_hsm;
 use operator_protocol::log_names::{
     AUDIT_DIR, admin_set_of, audit_set, check_hsm_checkpoint, logged_sets, verifier_for_all_nodes,
 };
 use operator_protocol::steps::CeremonyStep;
-use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
-use state::backup::StateBackup;
+use quorum::{Epoch, HsmKey, Manifest, ManifestChain, Name, NodeKey};
+use state::backup::{ManifestKeys, StateBackup};
 use state::{
     AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, compare_anchor,
     unwrap_k_hsm,
 };
 
+pub use self::key_history::{history_remedy, outdated_history_error, read_history};
 pub use self::log_records::LogRecords;
 use crate::failure::{CeremonyFailure, CleanupList};
 
@@ -53,6 +56,8 @@ const FIX_DISK: &str = "fix the disk that holds the state directory, then run th
 #[derive(Clone, Copy, Debug)]
 pub struct RestoreInputs<'a> {
     pub backup: &'a StateBackup,
+    /// From [`read_history`]. The restored D-TA then has its manifests, and not the backup's.
+    pub history: Option<&'a KeyHistoryFile>,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
     /// Clients of the running `dta hsm` processes of the D-TA's other HSMs.
@@ -104,7 +109,7 @@ pub struct RestoreReport {
 pub enum UndoneChange {
     /// An HSM was added or removed.
     Hsms,
-    /// The reshare to this epoch never reached the off-site backup, so the backup's seal key still exists.
+    /// The reshare to this epoch has not destroyed the previous seal key on this token.
     Reshare(Epoch),
 }
 
@@ -113,10 +118,15 @@ pub fn run(
     request: RestoreInputs<'_>,
     report: &mut dyn FnMut(CeremonyStep),
 ) -> Result<RestoreReport, CeremonyFailure> {
-    let cleanup = CleanupList::default();
+    let keys = match request.history {
+        Some(file) => key_history::open(file, request.backup, request.hsm)
+            .map_err(|error| CleanupList::default().roll_back(request.hsm, error))?,
+        None => request.backup.manifest_keys(),
+    };
     let mut run = RestoreRun {
         request,
-        cleanup,
+        keys: &keys,
+        cleanup: CleanupList::default(),
         undone: None,
     };
     let outcome = run.perform(report);
@@ -125,6 +135,7 @@ pub fn run(
 
 struct RestoreRun<'a> {
     request: RestoreInputs<'a>,
+    keys: &'a ManifestKeys,
     cleanup: CleanupList,
     undone: Option<UndoneChange>,
 }
@@ -154,7 +165,7 @@ impl<'a> RestoreRun<'a> {
         let RestoreInputs {
             backup, state_dir, ..
         } = self.request;
-        let chain = backup.chain();
+        let chain = &self.keys.chain;
         let at_backup = backup_checkpoint(backup)?;
         let authority = &chain.current().authority;
         done(steps::backup(authority, backup.created(), backup.node()));
@@ -167,7 +178,7 @@ impl<'a> RestoreRun<'a> {
 
         // Check the token before the log is written, so that no restore is recorded for a state
         // that this HSM cannot unlock.
-        let (key, node) = self.check_token(chain)?;
+        let (key, node) = check_token(self.request.hsm, chain.current())?;
         self.undone = self.check_anchor(chain, key)?;
         let reshared_spares = self.check_spare_anchors(chain)?;
         self.check_node_key(node)?;
@@ -198,25 +209,6 @@ impl<'a> RestoreRun<'a> {
         self.write_state()?;
         done(steps::done(state_dir.display(), restored.generation));
         Ok(restored)
-    }
-
-    /// Finds the token's seal key and node in the manifest. That node need not be the one that made the backup.
-    fn check_token<'c>(&self, chain: &'c ManifestChain) -> Result<(&'c HsmKey, &'c NodeKey)> {
-        let hsm = self.request.hsm;
-        let token = hsm.token_info()?.id();
-        let other_token = |message: String| refused(message).remedy_is(CHECK_TOKEN);
-        let mut keys = chain.current().hsm_keys.iter();
-        let key = keys
-            .find(|key| key.hsm.as_str() == token.serial)
-            .ok_or_else(|| self.unlisted_token_error(&token, chain))?;
-
-        let node = node_on_hsm(chain.current(), &key.hsm).ok_or_else(|| {
-            other_token(format!(
-                "the backup's manifest lists no node key for the token with serial {}",
-                key.hsm
-            ))
-        })?;
-        Ok((key, node))
     }
 
     /// Refuses a token that records a later manifest, unless that change can be undone and the operator accepts it.
@@ -268,7 +260,7 @@ impl<'a> RestoreRun<'a> {
         } else if hsm.seal_key_exists(key.key_label.as_str())? {
             UndoneChange::Reshare(token)
         } else {
-            return Err(destroyed_key_error(backup, token));
+            return Err(destroyed_key_error(self.keys.chain.current(), token));
         };
 
         match self.request.later_changes {
@@ -280,7 +272,7 @@ impl<'a> RestoreRun<'a> {
     /// Refuses a log that is older than the checkpoint on a spare HSM. The snapshot of a machine has its configuration
     /// too, so the D-TA may have used that HSM since.
     fn check_spare_checkpoints(&self, log: &AuditLog) -> Result {
-        let chain = self.request.backup.chain();
+        let chain = &self.keys.chain;
         let label = checkpoint_label(&chain.authority_id());
         for (key, spare) in self.reachable_spares() {
             if let Ok(stored) = spare.get_data(&label) {
@@ -294,7 +286,7 @@ impl<'a> RestoreRun<'a> {
     /// The spare HSMs that answer, each with its seal key. An unreachable one must not block a restore, and the
     /// authority compares it when it is back.
     fn reachable_spares(&self) -> impl Iterator<Item = (&'a HsmKey, &'a HsmClient)> + use<'a> {
-        let keys = &self.request.backup.chain().current().hsm_keys;
+        let keys = &self.keys.chain.current().hsm_keys;
         self.request.spares.iter().filter_map(move |spare| {
             let token = spare.refresh().and_then(|()| spare.token_info()).ok()?;
             let key = keys.iter().find(|key| key.hsm.as_str() == token.serial)?;
@@ -320,49 +312,30 @@ impl<'a> RestoreRun<'a> {
         Err(refused(message).remedy_is(CHECK_TOKEN))
     }
 
-    /// The refusal of an unknown serial number. A token that has a listed node key holds a vendor's backup.
-    fn unlisted_token_error(&self, token: &hsm::HsmTokenId, chain: &ManifestChain) -> base::Error {
-        let error = refused(format!(
-            "token {token} is not listed in the backup's manifest"
-        ));
-
-        let manifest = chain.current();
-        let is_on_token = |node: &NodeKey| {
-            let found = self.request.hsm.find_node_key(node.node.as_str());
-            found.is_ok_and(|found| found.public_key == node.public_key())
-        };
-        let mut keys = manifest.hsm_keys.iter();
-        match keys.find(|key| node_on_hsm(manifest, &key.hsm).is_some_and(is_on_token)) {
-            None => error.remedy_is(CHECK_TOKEN),
-            Some(HsmKey { hsm: old, .. }) => error.remedy_is(format!(
-                "this token has the node key of HSM {old}. If the token replaces that HSM, wipe the old HSM. Then \
-                 put `token_serial = \"{}\"` and `replaces_serial = \"{old}\"` into hsm.toml, and run the same \
-                 command again (docs/reference/hsm.md)",
-                token.serial
-            )),
-        }
-    }
-
     /// Tests the wrap by opening it as every unlock will.
     fn check_wrap(&self, key: &HsmKey) -> Result {
-        let RestoreInputs { backup, hsm, .. } = self.request;
-        let mut wraps = backup.wraps().iter();
+        let ManifestKeys { chain, wraps, .. } = self.keys;
         let wrap = wraps
+            .iter()
             .find(|wrap| wrap.key == *key)
             .expect("a backup has a wrap for each HSM key of its manifest");
 
-        let chain = backup.chain();
         let check = &chain.current().check_value;
-        unwrap_k_hsm(hsm, wrap, &SealContext::from_chain(chain), check)
-            .map(drop)
-            .context("cannot unwrap the HSM's half of the state encryption key")
+        unwrap_k_hsm(
+            self.request.hsm,
+            wrap,
+            &SealContext::from_chain(chain),
+            check,
+        )
+        .map(drop)
+        .context("cannot unwrap the HSM's half of the state encryption key")
     }
 
     fn write_state(&mut self) -> Result {
         let RestoreInputs {
             backup, state_dir, ..
         } = self.request;
-        let created = StateDir::restore(state_dir, backup).inspect_err(|error| {
+        let created = StateDir::restore(state_dir, backup, self.keys).inspect_err(|error| {
             // After a conflict, the existing files are not ours to clean up.
             if !error.is_conflict() {
                 self.cleanup.add_state_files(state_dir);
@@ -394,7 +367,12 @@ impl<'a> RestoreRun<'a> {
                 self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
             AuditLogSurvival::CopySurvives(copy) => {
-                let records = LogRecords::read(copy, self.request.backup, &signer.verifier)?;
+                let records = LogRecords::read(
+                    copy,
+                    self.request.backup,
+                    self.keys.chain.current(),
+                    &signer.verifier,
+                )?;
                 self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
         }
@@ -427,21 +405,35 @@ impl<'a> RestoreRun<'a> {
         let since = options.known[0].1.head().size;
         let report = auditor::verify(to, &signer.verifier, options).context(NOT_VERIFIED)?;
         ensure_entries_since(since, report.begin)?;
-        let LogRecords { approvers, .. } = LogRecords::read_verified(
+        let LogRecords {
+            approvers,
+            has_backup,
+            ..
+        } = LogRecords::read_verified(
             to,
             self.request.backup,
+            self.keys.chain.current(),
             &signer.verifier,
             &report.found_unsigned,
         )?;
 
+        // Somebody with a removed HSM and the shares of its time could forge a backup of that epoch.
+        if self.request.history.is_some() && !has_backup {
+            return Err(refused(
+                "the audit log does not record that this D-TA created this backup",
+            )
+            .remedy_is("use another backup, and find out where this one came from"));
+        }
+
         // The log must also contain the checkpoint that is stored on the token, if there is one.
         let (log, recovered) =
             AuditLog::open(to, &signer.verifier, LogOptions::default()).map_err(install_error)?;
-        let label = checkpoint_label(&self.request.backup.chain().authority_id());
+        let label = checkpoint_label(&self.keys.chain.authority_id());
         match self.request.hsm.get_data(&label) {
             Err(HsmError::KeyMissing { .. }) => {}
-            stored => check_hsm_checkpoint(&log, self.request.backup.chain(), &stored?)
-                .map_err(install_error)?,
+            stored => {
+                check_hsm_checkpoint(&log, &self.keys.chain, &stored?).map_err(install_error)?
+            }
         }
         self.check_spare_checkpoints(&log)?;
         log.report_unsigned().map_err(append_error)?;
@@ -456,14 +448,14 @@ impl<'a> RestoreRun<'a> {
             return Err(refused(message).remedy_is(FIND_LOG));
         }
 
-        let lost = changes_after(to, generation, since)?;
+        let lost = changes_after(to, generation, since, self.request.history)?;
         // After an earlier restore, one number can stand for two registries.
         let root = Hex(self.request.backup.root());
         let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
         let loses = in_log > generation || is_other;
 
         // An older backup revives whatever was revoked since, so the operator must accept each loss knowingly.
-        if loses && self.request.later_changes == LaterChangesPolicy::Keep {
+        if !lost.is_empty() && loses && self.request.later_changes == LaterChangesPolicy::Keep {
             let message = format!(
                 "the backup is at generation {generation}, but the audit log is at {in_log}; these later changes \
                  would be lost:\n  {}",
@@ -474,7 +466,7 @@ impl<'a> RestoreRun<'a> {
             ));
         }
 
-        ensure_no_key_in_force_was_destroyed(to, self.request.backup.chain(), since)?;
+        ensure_no_key_in_force_was_destroyed(to, &self.keys.chain, since)?;
 
         // An authority refuses an empty anchor directory at a path that its log has used. The checkpoint is the original
         // log's, so that a restore which stops after this can be repeated.
@@ -554,8 +546,9 @@ impl<'a> RestoreRun<'a> {
         before: EarlierLog,
     ) -> Result {
         let backup = self.request.backup;
-        let manifest = backup.chain().current();
+        let manifest = self.keys.chain.current();
         let unlock = &manifest.unlock;
+        let backup_epoch = backup.chain().current().unlock.epoch();
         log.append_blocking(AuditEvent::Restored {
             backup: Hex(backup.sha256()),
             made: backup.created().unix_seconds(),
@@ -569,6 +562,7 @@ impl<'a> RestoreRun<'a> {
                 Some(UndoneChange::Reshare(epoch)) => Some(epoch.number()),
                 Some(UndoneChange::Hsms) | None => None,
             },
+            backup_epoch: (backup_epoch != unlock.epoch()).then_some(backup_epoch.number()),
             before: before.note,
             destroyed: before.records.seal_keys.destroyed(),
             powers: Some(Box::new(LoggedPowers {
@@ -586,6 +580,53 @@ impl<'a> RestoreRun<'a> {
     fn sign(&self, signer: &SigningNode<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
         self.request.hsm.sign(signer.node.as_str(), bytes)
     }
+}
+
+/// Finds the token's seal key and node in the manifest. That node need not be the one that made the backup.
+fn check_token<'c>(hsm: &HsmClient, manifest: &'c Manifest) -> Result<(&'c HsmKey, &'c NodeKey)> {
+    let token = hsm.token_info()?.id();
+    let other_token = |message: String| refused(message).remedy_is(CHECK_TOKEN);
+    let mut keys = manifest.hsm_keys.iter();
+    let key = keys
+        .find(|key| key.hsm.as_str() == token.serial)
+        .ok_or_else(|| unlisted_token_error(hsm, &token, manifest))?;
+
+    let node = node_on_hsm(manifest, &key.hsm).ok_or_else(|| {
+        other_token(format!(
+            "the backup's manifest lists no node key for the token with serial {}",
+            key.hsm
+        ))
+    })?;
+    Ok((key, node))
+}
+
+/// The refusal of an unknown serial number. A token that has a listed node key holds a vendor's backup.
+fn unlisted_token_error(
+    hsm: &HsmClient,
+    token: &hsm::HsmTokenId,
+    manifest: &Manifest,
+) -> base::Error {
+    let error = refused(format!(
+        "token {token} is not listed in the backup's manifest"
+    ));
+
+    let is_on_token = |node: &NodeKey| {
+        let found = hsm.find_node_key(node.node.as_str());
+        found.is_ok_and(|found| found.public_key == node.public_key())
+    };
+    let mut keys = manifest.hsm_keys.iter();
+    match keys.find(|key| node_on_hsm(manifest, &key.hsm).is_some_and(is_on_token)) {
+            None => error.remedy_is(format!(
+            "{CHECK_TOKEN}. If this HSM was added after the backup, {}",
+            history_remedy(manifest, None)
+        )),
+            Some(HsmKey { hsm: old, .. }) => error.remedy_is(format!(
+                "this token has the node key of HSM {old}. If the token replaces that HSM, wipe the old HSM. Then \
+             put `token_serial = \"{}\"` and `replaces_serial = \"{old}\"` into hsm.toml, and run the same \
+             command again (docs/reference/hsm.md)",
+                token.serial
+            )),
+        }
 }
 
 fn behind_spare(key: &HsmKey) -> String {
@@ -664,18 +705,22 @@ fn outdated_backup_error(backup: Epoch, change: UndoneChange) -> Error {
              reshare, which has not destroyed its seal key yet"
         ))
         .remedy_is(
-            "use a backup made after that reshare. If there is none, pass `--accept-older`, which undoes the reshare \
-             and makes the old shares valid again",
+            "use a backup made after that reshare, or pass `--history` with a holder's .history file. If there is \
+             neither, pass `--accept-older`, which undoes the reshare and makes the old shares valid again",
         ),
     }
 }
 
-fn destroyed_key_error(backup: Epoch, token: Epoch) -> Error {
+fn destroyed_key_error(manifest: &Manifest, token: Epoch) -> Error {
+    let backup = manifest.unlock.epoch();
     let message = format!(
         "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \
-         and its seal key has been destroyed"
+         so restoring it needs the key history"
     );
-    refused(message).remedy_is("use a backup made after the last reshare")
+    refused(message).remedy_is(format!(
+        "if you have no backup from after the last reshare, {}",
+        history_remedy(manifest, Some(token))
+    ))
 }
 
 fn install_error(error: OpenLogError) -> Error {
@@ -727,8 +772,15 @@ fn ensure_empty(directory: &Path) -> Result {
 }
 
 /// The registry changes that a backup lacks, one per line. The backup is at `generation` and was made when the log had
-/// `since` entries.
-pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
+/// `since` entries. The reshares and changes of HSMs that `history` has are not lost.
+pub fn changes_after(
+    log: &Path,
+    generation: u64,
+    since: u64,
+    history: Option<&KeyHistoryFile>,
+) -> Result<Vec<String>> {
+    let kept = history.into_iter().flat_map(KeyHistoryFile::manifests);
+    let kept = Vec::from_iter(kept.map(|manifest| manifest.hash().to_string()));
     let mut changes = Vec::new();
     let mut renumbered = false;
     auditor::show(log, &EntryFilter::default(), |entry| {
@@ -745,6 +797,11 @@ pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<Stri
         match entry.generation() {
             Some(found) if change && (renumbered || found > generation) => {
                 let fields = entry.fields();
+                let manifest = fields.get("manifest").and_then(|hash| hash.as_str());
+                if kept.iter().any(|hash| manifest == Some(hash.as_str())) {
+                    return ControlFlow::Continue(());
+                }
+
                 let customer = fields.get("customer").and_then(|name| name.as_str());
                 let key = fields.get("key").and_then(|key| key.as_str());
                 let what = [Some(entry.event_text()), customer, key];

@@ -22,7 +22,7 @@ pub(super) fn directory(directory: impl Display) -> CeremonyStep {
 pub(super) fn token(label: impl Display, serial: impl Display, is_undoing: bool) -> CeremonyStep {
     let later = match is_undoing {
         true => "a later ceremony, which this restore undoes",
-        false => "no ceremony after the backup",
+        false => "no ceremony to undo",
     };
     let line =
         format!("token {label}, serial {serial}, has this D-TA's node key, and records {later}");

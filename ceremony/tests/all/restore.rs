@@ -193,6 +193,7 @@ fn a_new_log_takes_nothing_from_an_unsigned_entry_of_the_old_one() {
 
     let inputs = RestoreInputs {
         backup: &lost.backup,
+        history: None,
         hsm: &lost.machine.hsm.client(),
         spares: &[],
         state_dir: &lost.path("b-state"),
@@ -220,6 +221,7 @@ fn restore(lost: &LostHsmFixture, log: Option<&str>) -> Result<RestoreReport> {
 
     let inputs = RestoreInputs {
         backup: &lost.backup,
+        history: None,
         hsm: &lost.machine.hsm.client(),
         spares: &[],
         state_dir: &lost.path("b-state"),

@@ -412,6 +412,9 @@ pub enum AuditEvent {
         /// The epoch that the HSM had reached, if the operator has chosen to undo its reshare.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         undone_epoch: Option<u32>,
+        /// The backup's epoch, if it is earlier than the current set's. The first unlock then reseals the registry.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        backup_epoch: Option<u32>,
         /// If the previous log is lost, its last known checkpoint as a signed note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,

@@ -97,6 +97,22 @@ impl ManifestChain {
         &self.manifests
     }
 
+    /// The first manifest that the authority may never have committed.
+    ///
+    /// Nothing withdraws the holders' signatures from a change that was aborted, and former holders can still sign. But
+    /// the authority gives its own signature away only at the commit, so each manifest needs that of a node which was in
+    /// force before it. A recovery has no such node.
+    pub fn first_uncommitted(&self) -> Option<&Manifest> {
+        self.manifests.array_windows().find_map(|[before, next]| {
+            let bytes = next.manifest.signed_bytes();
+            let is_committed = next.node_signature.as_ref().is_some_and(|signed| {
+                let mut nodes = before.manifest.node_keys.iter();
+                nodes.any(|key| key.verify(&bytes, signed.signature.as_bytes()).is_ok())
+            });
+            (!is_committed && next.manifest.authorised_by.is_none()).then_some(&next.manifest)
+        })
+    }
+
     /// The manifest that began this epoch.
     pub fn first_of_epoch(&self, epoch: Epoch) -> Option<&Manifest> {
         let mut manifests = self.manifests.iter().map(|signed| &signed.manifest);

@@ -151,6 +151,17 @@ pub fn history_wraps(manifest: &Manifest, wraps: &[WrappedHsmSecret]) -> Vec<His
         .collect()
 }
 
+/// The inverse of [`history_wraps`].
+pub fn wraps_from_history(manifest: &Manifest, wraps: &[HistoryWrap]) -> Vec<WrappedHsmSecret> {
+    let keys = manifest.hsm_keys.iter().cloned();
+    keys.zip(wraps.iter().cloned())
+        .map(|(key, HistoryWrap { ciphertext, iv })| WrappedHsmSecret {
+            key,
+            sealed: hsm_client::HsmCiphertext { iv, ciphertext },
+        })
+        .collect()
+}
+
 /// Replaces the row of the earlier keys, or deletes it.
 pub(crate) fn write_earlier_keys(
     db: &Connection,

@@ -79,7 +79,7 @@ pub use identifiers::{
     CustomerId, CustomerIdError, MasterKeyVersion, MasterKeyVersionError, SigningKeyId,
     SigningKeyIdError, UnknownNameError,
 };
-pub use key_history::history_wraps;
+pub use key_history::{history_wraps, wraps_from_history};
 pub use locked_memory::{LockMemoryError, check_memory_locking};
 pub use locked_secrets::{MemoryLockedSecret, memory_lock_failure, reserve_for_secrets};
 pub use log_continuity::{

@@ -7,10 +7,12 @@
 //! A reshare also begins a new epoch. It reseals every master secret, the audit log's key and the backup key, escrows
 //! them again if the recovery quorum is new, and recomputes every row's MAC. The old K still opens earlier copies of the
 //! file. To prevent that, the caller destroys the old seal key on the HSM.
+//!
+//! A backup that was restored under a later epoch's manifest is resealed in the same way, at its first unlock.
 
 use std::fs::File;
 
-use quorum::{DomainSet, EarlierKeys, ManifestChain, SignedManifest};
+use quorum::{DomainSet, EarlierKeys, Epoch, ManifestChain, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
 use crate::change::RegistryChange;
@@ -20,9 +22,9 @@ use crate::escrow::EscrowSubject;
 use crate::files::DATABASE;
 use crate::hsm_secret::WrappedHsmSecret;
 use crate::key_history::write_earlier_keys;
-use crate::log_continuity::{RegistryRootChange, write_session};
+use crate::log_continuity::{RegistryRootChange, UnlockSessionId, write_session};
 use crate::registry_mac::{RegistryMacKey, RegistryRow, RegistryRows, RegistryTable};
-use crate::sealing_key::{SealedKey, SealingKey};
+use crate::sealing_key::{SealedKey, SealingKey, does_not_open};
 use crate::state_dir::{
     StateDir, check_sealing_key, check_wraps, escrow, insert_manifest, insert_sealed, insert_wraps,
 };
@@ -100,19 +102,9 @@ impl StateDir {
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
 
-        // Check every row first. Otherwise a row that was edited on the disk would get a valid MAC below.
-        let stored = self
-            .cache
-            .read_checked(&transaction, &RegistryMacKey::new(key))?;
-        let mut rows = stored.rows;
-
-        let macs = RegistryMacKey::new(next_key.unwrap_or(key));
-        if let Some(resealer) = resealer {
-            rows = resealer.write(&transaction, &macs, &rows)?;
-        }
-        let generation = stored.generation + 1;
-        let after = macs.store(&transaction, generation, &rows)?;
-        write_session(&transaction, &macs, self.session, &after)?;
+        let resealer = resealer.as_ref();
+        let (change, verified) =
+            rewrite_registry(&transaction, &self.cache, key, resealer, self.session)?;
 
         let number = chain.manifests().len();
         insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
@@ -121,9 +113,7 @@ impl StateDir {
             .map_err(failed)?;
         insert_wraps(&transaction, &wraps)?;
         write_earlier_keys(&transaction, earlier_keys.as_ref())?;
-        insert_transcript(&transaction, generation, transcript)?;
-        let verified = VerifiedRegistry::new(generation, &rows, after)?;
-        let changed = verified.registry().clone();
+        insert_transcript(&transaction, change.generation, transcript)?;
 
         // A failed commit may still be on disk: its data was written, but perhaps not synced.
         self.in_doubt = true;
@@ -137,15 +127,54 @@ impl StateDir {
             self.begin_wiping_old_pages();
         }
 
-        Ok(RegistryChange {
-            generation,
-            roots: RegistryRootChange {
-                before: stored.root,
-                after,
-            },
-            changed,
-            output: (),
-        })
+        Ok(change)
+    }
+
+    /// Reseals a backup of an earlier `epoch` under `key`, which is the K in force, if the registry still has the
+    /// backup's `root`. The change is attributed to `session`.
+    ///
+    /// # Errors
+    /// When the key history lacks that epoch, the registry was changed by hand, or writing fails.
+    pub fn reseal_restored(
+        &mut self,
+        key: &SealingKey,
+        epoch: Epoch,
+        root: [u8; 32],
+        session: UnlockSessionId,
+    ) -> Result<(), StateError> {
+        if self.root()? != root {
+            return Ok(());
+        }
+
+        self.check_sealing_key(key)?;
+        let chain = self.chain().clone();
+        let keys = self
+            .earlier_keys()
+            .ok_or_else(|| does_not_open("the key history"))?;
+        let earlier = key.earlier_key(keys, &chain, epoch)?;
+        let resealer = self.prepare_resealer(&chain, &earlier, key)?;
+
+        let transaction = self
+            .db
+            .transaction_with_behavior(TransactionBehavior::Immediate)
+            .map_err(failed)?;
+        let (change, verified) = rewrite_registry(
+            &transaction,
+            &self.cache,
+            &earlier,
+            Some(&resealer),
+            Some(session),
+        )?;
+
+        // Whoever knew the earlier K can forge any registry under it, and may have swapped the file since the check above.
+        if change.roots.before != root {
+            return Err(StateError::OtherSealingKey);
+        }
+        transaction.commit().map_err(failed)?;
+
+        self.cache = RegistryCache::new(verified);
+        self.begin_wiping_old_pages();
+        Ok(())
     }
 
     /// Seals the log's key and the backup key for the epoch that `chain` ends in.
@@ -160,10 +189,11 @@ impl StateDir {
             return Err(StateError::OtherSealingKey);
         }
 
-        let log_key = self.log_key(from)?;
-        let backup_key = self.backup_key(from)?;
+        let log_key = from.open_log_key(&self.sealed_log_key()?)?;
+        let backup_key = from.open_backup_key(&self.sealed_backup_key()?)?;
+        let before = chain.first_of_epoch(from.context().epoch);
         let domain = chain.current().domain.as_ref();
-        let domain = domain.filter(|_| chain.current().domain != self.chain().current().domain);
+        let domain = domain.filter(|_| domain != before.and_then(|it| it.domain.as_ref()));
 
         let escrow_for =
             |key: SealedKey, subject: EscrowSubject<'_>, secret: &[u8; 32]| match domain {
@@ -238,6 +268,39 @@ impl StateDir {
         let rows = query.query_map([], |row| row.get(0)).map_err(failed)?;
         rows.collect::<Result<_, _>>().map_err(failed)
     }
+}
+
+/// Writes the registry's next generation, resealed if there is a `resealer`. `key` is the K that it is stored under.
+fn rewrite_registry(
+    db: &Connection,
+    cache: &RegistryCache,
+    key: &SealingKey,
+    resealer: Option<&EpochResealer<'_>>,
+    session: Option<UnlockSessionId>,
+) -> Result<(RegistryChange<()>, VerifiedRegistry), StateError> {
+    // Check every row first. Otherwise a row that was edited on the disk would get a valid MAC below.
+    let stored = cache.read_checked(db, &RegistryMacKey::new(key))?;
+    let mut rows = stored.rows;
+
+    let macs = RegistryMacKey::new(resealer.map_or(key, |resealer| resealer.to));
+    if let Some(resealer) = resealer {
+        rows = resealer.write(db, &macs, &rows)?;
+    }
+    let generation = stored.generation + 1;
+    let after = macs.store(db, generation, &rows)?;
+    write_session(db, &macs, session, &after)?;
+
+    let verified = VerifiedRegistry::new(generation, &rows, after)?;
+    let change = RegistryChange {
+        generation,
+        roots: RegistryRootChange {
+            before: stored.root,
+            after,
+        },
+        changed: verified.registry().clone(),
+        output: (),
+    };
+    Ok((change, verified))
 }
 
 fn failed(error: rusqlite::Error) -> StateError {

@@ -22,6 +22,7 @@ const LOGIN_HEADING: &str = "For a login service";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta restore /mnt/backups/east\n  \
     dta restore /mnt/backups/east --remote-holders\n  \
+    dta restore /mnt/backups/east --history east-3-9f2c41d07be65a38.history\n  \
     dta restore /mnt/backups/east --check\n  \
     dta restore /mnt/backups/east --new-hsm\n  \
     dta restore /mnt/backups/login --recovery-key login.recovery-key\n  \
@@ -70,6 +71,9 @@ pub(super) struct DtaRestoreArgs {
     /// Discard changes that were made after the backup, according to the audit log or the HSM.
     #[arg(long)]
     pub(super) accept_older: bool,
+    /// For a backup from before a reshare: the .history file that today's holders keep with their shares.
+    #[arg(long, value_name = "FILE", value_parser = existing_file, conflicts_with = "new_hsm")]
+    pub(super) history: Option<PathBuf>,
     /// Begin a new log, even if a copy of the old one seems complete.
     #[arg(long, conflicts_with = "audit")]
     pub(super) log_is_lost: bool,

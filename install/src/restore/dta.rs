@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use audit::VerifierKey;
 use audit::files::anchor_path;
 use base::error::{conflict, error_chain, failed, refused, usage};
+use base::files::{self, FileVisibility};
 use base::plural::pluralise;
 use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
-use ceremony::restore::MOVE_CHECKPOINT_FILES;
+use ceremony::restore::{MOVE_CHECKPOINT_FILES, read_history};
 use ceremony::unlock::restore_warning::confirm_hsm_takeover;
 use cli_support::fingerprint::print_hash;
 use cli_support::instance_files::entries;
@@ -19,8 +20,9 @@ use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::is_json;
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
+use operator_protocol::change::KeyHistoryFile;
 use operator_protocol::log_names::verifier_for_all_nodes;
-use quorum::ManifestChain;
+use quorum::{Manifest, ManifestChain};
 use serde_json::json;
 use state::backup::StateBackup;
 use state::{StateDir, StateError};
@@ -30,7 +32,7 @@ use super::old_log::RestoredLogStart;
 use super::progress::{DtaFacts, DtaStep, RestoreStage, next_for_dta};
 use super::state_swap::{STATE_FILE, StagingDirs};
 use super::{InstanceRestore, RestoreArgs, config_files, print_losses};
-use crate::backup::{ConfigBackup, print_what_to_keep};
+use crate::backup::{ConfigBackup, VKEY_FILE, print_what_to_keep};
 use crate::facts;
 use crate::hsms::other_sockets;
 use crate::intent::INTENT_FILE;
@@ -46,6 +48,8 @@ pub(super) struct DtaRestore<'a> {
     pub(super) instance: &'a Instance,
     pub(super) flags: &'a super::args::DtaRestoreArgs,
     pub(super) backup: StateBackup,
+    /// The later manifests under which the backup is restored, if any.
+    pub(super) history: Option<KeyHistoryFile>,
     /// The key of the log from which the backup was made.
     pub(super) key: VerifierKey,
     pub(super) staging: StagingDirs,
@@ -145,17 +149,31 @@ impl<'a> DtaRestore<'a> {
             path(ServerRole::Hsm, "module")?;
         }
 
+        // An HSM that was added after the backup may have signed the rest of the log.
+        let history = read_history(args.dta.history.as_deref(), &backup)?;
+        let key = match &history {
+            Some(file) => verifier_for_all_nodes(file.chain(), backup.node_key()),
+            None => key,
+        };
+
         Ok(Self {
             restore,
             instance: &restore.instance,
             flags: &args.dta,
             backup,
+            history,
             key,
             staging: StagingDirs::new(path(ServerRole::Authority, "state_dir")?),
             anchor: path(ServerRole::Authority, "anchor_dir")?,
             holders,
             socket: OperatorSocketArgs::from_path(path(ServerRole::Authority, "operator_socket")?),
         })
+    }
+
+    /// The manifest that the restored D-TA will have.
+    pub(super) fn manifest(&self) -> &Manifest {
+        let own = self.backup.chain().current();
+        self.history.as_ref().map_or(own, KeyHistoryFile::manifest)
     }
 
     /// Finds all that the restore would refuse, as far as that shows without the holders.
@@ -535,7 +553,7 @@ impl<'a> DtaRestore<'a> {
     }
 
     fn print_backup(&self) {
-        let manifest = self.backup.chain().current();
+        let manifest = self.manifest();
         let needs = match manifest.domain.as_ref().filter(|_| self.flags.new_hsm) {
             Some(domain) => format!(
                 "a new HSM, {} recovery holders, and all holders of the new unlock set",
@@ -590,6 +608,14 @@ impl<'a> DtaRestore<'a> {
         print_heading(2, 5, "this machine");
         crate::setup::create_socket_directory(instance)?;
         self.restore.write_files()?;
+        if self.history.is_some() {
+            let nodes = self.key.to_file();
+            files::replace(
+                &instance.etc(VKEY_FILE),
+                nodes.as_bytes(),
+                FileVisibility::Public,
+            )?;
+        }
         for name in &self.restore.configuration.hsm_instances {
             crate::setup::create_socket_directory(&Instance::at(name, &instance.root))?;
         }
@@ -663,6 +689,7 @@ impl<'a> DtaRestore<'a> {
                 .with("--log-copy", log_copy.map(|(copy, _)| copy))
                 .with("--other-hsm-socket", other_sockets(self.instance)?)
                 .with("--anchor-dir", [&self.anchor])
+                .with("--history", &self.flags.history)
                 .with("--audit", log)
         };
 
@@ -736,9 +763,9 @@ impl<'a> DtaRestore<'a> {
         steps::print_remaining_steps(self.instance);
 
         // Without the old log, nothing here shows whether the holders have seen a later manifest.
-        if log_start == RestoredLogStart::Restore
-            || log_start == RestoredLogStart::Continued && self.flags.accept_older
-        {
+        let may_have_undone = log_start == RestoredLogStart::Restore
+            || log_start == RestoredLogStart::Continued && self.flags.accept_older;
+        if may_have_undone && self.flags.history.is_none() {
             let note = format!(
                 "if a reshare or a change of HSMs took place after this backup, holders who have answered a request \
                  since then {MOVE_CHECKPOINT_FILES}."

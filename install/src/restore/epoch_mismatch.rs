@@ -4,7 +4,7 @@ use base::Result;
 use base::error::{error_chain, refused};
 use ceremony::cli::backup::read_backup;
 use ceremony::cli::spawn_hsm;
-use ceremony::restore::MOVE_CHECKPOINT_FILES;
+use ceremony::restore::{MOVE_CHECKPOINT_FILES, history_remedy};
 use cli_support::ServerRole;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::terminal_io::print_wrapped;
@@ -26,12 +26,14 @@ impl DtaRestore<'_> {
         .ok();
 
         let own = self.backup.chain();
+        let restored =
+            (self.history.as_ref()).map_or(own.manifests().len(), |it| it.manifests().count());
         let known = in_folder.into_iter().chain(running);
         let later = known.filter(|it| {
-            it.authority_id() == own.authority_id() && it.manifests().len() > own.manifests().len()
+            it.authority_id() == own.authority_id() && it.manifests().len() > restored
         });
 
-        let epoch = epoch_of(own);
+        let epoch = self.manifest().unlock.epoch();
         match later.map(|chain| epoch_of(&chain)).max() {
             None => Ok(()),
             Some(latest) if latest == epoch => {
@@ -40,13 +42,12 @@ impl DtaRestore<'_> {
                 ))
             }
             Some(_) => Err(refused(format!(
-                "this backup was made before a reshare. Decrypting it requires an HSM that still has the seal key \
-                 of epoch {epoch}, for example one restored from an HSM backup of that time"
+                "this backup was made before a reshare. Decrypting it requires the newest key history, or an HSM \
+                 that still has the seal key of epoch {epoch}"
             ))
             .remedy_is(format!(
-                "use a later backup; `dta backup` creates one while the D-TA is unlocked. If the only remaining \
-                 HSM is from before the reshare, restore this backup. {}",
-                steps_for_holders(epoch)
+                "use a later backup. Otherwise {}",
+                history_remedy(self.manifest(), None)
             ))),
         }
     }
@@ -62,7 +63,7 @@ impl DtaRestore<'_> {
 
     /// The remedy for a token that lacks the backup's seal key, and has that of an earlier backup in the folder.
     pub(super) fn earlier_backup_remedy(&self) -> Option<String> {
-        if self.flags.new_hsm {
+        if self.flags.new_hsm || self.history.is_some() {
             return None;
         }
 
@@ -96,8 +97,8 @@ impl DtaRestore<'_> {
         Some(format!(
             "this HSM token is from before a reshare. If no later backup of the HSM exists, run the same command \
              with --backup {name}, which is the newest backup that the token can decrypt. All later changes are \
-             lost. {}",
-            steps_for_holders(epoch)
+             lost. The holders of epoch {epoch} bring their old shares, and {MOVE_CHECKPOINT_FILES}. Then reshare \
+             again, because the shares of former holders become valid again (docs/guide/operations/restore.md)"
         ))
     }
 
@@ -116,11 +117,4 @@ fn chain_of(set: &BackupSet) -> Option<ManifestChain> {
 
 fn epoch_of(chain: &ManifestChain) -> Epoch {
     chain.current().unlock.epoch()
-}
-
-fn steps_for_holders(epoch: Epoch) -> String {
-    format!(
-        "The holders of epoch {epoch} bring their old shares, and {MOVE_CHECKPOINT_FILES}. Then reshare again, \
-         because the shares of former holders become valid again (docs/guide/operations/restore.md)"
-    )
 }

@@ -44,7 +44,7 @@ impl DtaRestore<'_> {
                 && fits(&flags.token_serial, &hsm.key.hsm)
         };
 
-        let hsms = CurrentHsm::all(self.instance, self.backup.chain().current(), None);
+        let hsms = CurrentHsm::all(self.instance, self.manifest(), None);
         match hsms
             .into_iter()
             .filter(is_named)
@@ -185,7 +185,7 @@ impl DtaRestore<'_> {
             return error;
         }
 
-        let manifest = self.backup.chain().current();
+        let manifest = self.manifest();
         let tokens = manifest.hsm_keys.iter().map(|key| {
             format!(
                 "{} of the token {} (serial {})",
@@ -206,7 +206,7 @@ impl DtaRestore<'_> {
 
     /// Keeps a file of the machine's own configuration as `NAME.EPOCH.old`, before the restore replaces it for the first time.
     pub(super) fn save_original(&self, file: &Path) -> Result {
-        let epoch = self.backup.chain().current().unlock.epoch();
+        let epoch = self.manifest().unlock.epoch();
         let old = file.with_added_extension(format!("{epoch}.old"));
         if self.restore.was_set_up()? && facts::exists(file)? && !facts::exists(&old)? {
             fs::hard_link(file, &old).map_err(create_error(&old))?;
@@ -280,7 +280,7 @@ impl DtaRestore<'_> {
 
         // The serial number of the earlier token would hide the one that is meant now.
         let serial = instance.setting(ServerRole::Hsm, "token_serial")?;
-        let mut earlier = self.backup.chain().current().hsm_keys.iter();
+        let mut earlier = self.manifest().hsm_keys.iter();
         if self.flags.token.token_serial.is_none()
             && (leaves_replacement || earlier.any(|key| serial == [key.hsm.as_str()]))
         {

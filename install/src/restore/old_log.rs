@@ -107,7 +107,10 @@ impl DtaRestore<'_> {
             return Ok(());
         }
 
-        let later = changes_after(log, self.backup.generation(), since)?;
+        let later = changes_after(log, self.backup.generation(), since, self.history.as_ref())?;
+        if later.is_empty() {
+            return Ok(());
+        }
         let what = format!(
             "the audit log shows that these later changes would be lost:\n  {}",
             later.join("\n  ")

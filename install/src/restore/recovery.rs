@@ -119,7 +119,7 @@ impl DtaRestore<'_> {
             Some(log) => log.to_owned(),
             None => self.verify_log_copy(None).ok()??.0,
         };
-        let records = LogRecords::read(&log, &self.backup, &self.key).ok()?;
+        let records = LogRecords::read(&log, &self.backup, self.manifest(), &self.key).ok()?;
         Some(!records.approvers?.people.is_empty())
     }
 

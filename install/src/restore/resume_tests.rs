@@ -27,7 +27,7 @@ fn take(dta: &TestDta, restore: &DtaRestore<'_>, step: DtaStep) -> Result {
         DtaStep::WriteState => {
             let incoming = &restore.staging.incoming;
             let backup = read_backup(&restore.restore.source.state).unwrap();
-            state::StateDir::restore(incoming, &backup).unwrap();
+            state::StateDir::restore(incoming, &backup, &backup.manifest_keys()).unwrap();
             copy_tree(&dta.log_dir(), &incoming.join("audit"));
             log(&incoming.join("audit"), "restored");
         }

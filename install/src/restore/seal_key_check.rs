@@ -3,6 +3,7 @@
 use base::error::{error_chain, refused};
 use base::{Error, ExitKind, Result};
 use ceremony::cli::spawn_hsm;
+use ceremony::restore::{history_remedy, outdated_history_error};
 use cli_support::Instance;
 use hsm::{HsmClient, HsmError};
 use quorum::HsmKey;
@@ -13,7 +14,7 @@ use crate::hsms::{CurrentHsm, HsmServiceConfig};
 impl DtaRestore<'_> {
     /// Returns a seal key of the backup that its HSM has just used. Fails if none has, or if no HSM answers.
     pub(super) fn find_seal_key(&self) -> Result<HsmKey> {
-        let manifest = self.backup.chain().current();
+        let manifest = self.manifest();
         let original = Instance::at(&self.instance.name, &self.restore.configuration.root);
         let mut destroyed = Vec::new();
         let mut failure = None;
@@ -37,12 +38,18 @@ impl DtaRestore<'_> {
     }
 
     fn missing_key_error(&self, key: &HsmKey) -> Error {
+        if self.history.is_some() {
+            return outdated_history_error(self.manifest(), None);
+        }
+
         let what = format!(
             "the token {} (serial {}) no longer has the seal key {}, so it cannot decrypt this backup",
             key.token_label, key.hsm, key.key_label
         );
-        let mut remedy =
-            "use a later backup, or another HSM or an HSM backup that has this key".to_owned();
+        let mut remedy = format!(
+            "use a later backup, or another HSM that has this key. After a reshare, {}",
+            history_remedy(self.manifest(), None)
+        );
         if self.backup.chain().current().domain.is_some() {
             remedy += ". Otherwise pass --new-hsm, for a recovery by the recovery quorum";
         }

@@ -344,9 +344,11 @@ fn record_restore(instance: &Instance, backup: &str) -> IntentRecord {
 fn interrupted_restore() -> TestDta {
     let dta = TestDta::new();
     let file = dta.back_up().state_file();
+    let backup = read_backup(&file).unwrap();
     state::StateDir::restore(
         &dta.state_dir().join("incoming"),
-        &read_backup(&file).unwrap(),
+        &backup,
+        &backup.manifest_keys(),
     )
     .unwrap();
     record_restore(&dta.instance, &backup::file_name(&file));

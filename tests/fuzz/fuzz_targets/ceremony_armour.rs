@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use operator_protocol::armour::ArmourKind;
-use operator_protocol::change::ManifestChangeRequest;
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::change::hsms::HsmChangeAnswer;
 use operator_protocol::change::reshare::ReshareAnswer;
 use operator_protocol::session::{SessionRequest, ShareEnvelope};
@@ -40,6 +40,15 @@ fuzz_target!(|bytes: &[u8]| {
             }
             Err(error) => dta_fuzz::format_error(&error),
         }
+    }
+    match KeyHistoryFile::from_armour(&armoured(ArmourKind::KeyHistory)) {
+        Ok(file) => {
+            let again = KeyHistoryFile::from_armour(file.to_armour().as_bytes());
+            assert_eq!(again.expect("what was written can be read"), file);
+            assert_eq!(file.manifests().last(), Some(file.manifest()));
+            assert!(!file.file_name().contains('/'));
+        }
+        Err(error) => dta_fuzz::format_error(&error),
     }
     match HsmChangeAnswer::from_armour(&armoured(ArmourKind::HsmAnswer)) {
         Ok(answer) => {

@@ -10,6 +10,7 @@ use super::rig::{
 use crate::common::copy_directory;
 use crate::common::customer::TestCustomer;
 use crate::common::process::{ServerProcess, dta, wait_for};
+use crate::storage::earlier_backups::saved_history;
 
 #[derive(Clone, Copy, PartialEq)]
 enum AdminSetChoice {
@@ -86,9 +87,12 @@ fn whole_path(mut rig: HsmRig, way: SealMechanism, admin: AdminSetChoice) {
     assert_output(
         &rig.run(&[restore, "--backup before.backup"]),
         4,
-        &["reshare"],
+        &["any-2-*.history"],
     );
     rig.run(&[restore, "--backup after.backup"]).ok();
+    fs::remove_dir_all(rig.dta.path("state")).unwrap();
+    let history = format!("--history {}", saved_history(&rig.dta, 2).display());
+    rig.run(&[restore, "--backup before.backup", &history]).ok();
     rig.dta.start_authority();
     rig.unlock("next");
     assert_eq!(issue_share(&rig, &customer), share);

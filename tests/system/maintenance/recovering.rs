@@ -79,7 +79,7 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
     let oldest = "dta restore $(ls var/backups/dta/east/*.backup | head -n 1) --check --root .";
     assert_output_contains(
         east.sh(oldest).failed(4),
-        "before a reshare. Decrypting it requires an HSM that still has the seal key of epoch 1",
+        "before a reshare. Decrypting it requires the newest key history, or an HSM that still has the seal key of epoch 1",
     );
     east.servers.clear();
     let again = oldest.replace("--check", "--new-hsm --without-pins --yes");

@@ -4,6 +4,7 @@ use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::change::KeyHistoryFile;
 use operator_protocol::holder::HolderPublicKeys;
 
+use super::restoring::{fetch_shares, replacement};
 use super::*;
 
 /// The exit code of a reshare that waits for people.
@@ -57,6 +58,7 @@ fn each_reshare_extends_the_holders_history_until_a_plan_forgets_it() {
         ))
     };
 
+    east.sh("dta backup --out ../first.backup").ok();
     assert_output_contains(reshare(&east).ok(), "the old shares no longer work");
     assert_epoch_without_old_keys(&east, 2);
     renew(2).ok();
@@ -72,6 +74,12 @@ fn each_reshare_extends_the_holders_history_until_a_plan_forgets_it() {
     assert_output_contains(&forgotten.stderr, notice);
     forgotten.ok();
     assert_eq!(covered_since(&east, "stick/east-4-*.history"), 3);
+    let check =
+        east.sh("dta restore ../first.backup --root . --check --history stick/east-4-*.history");
+    assert_output_contains(
+        check.failed(4),
+        "does not reach back to this backup's epoch 1",
+    );
     east.sh("dta audit show --log var/lib/dta/east/audit --json | grep '\"backups_since\":3'")
         .ok();
 
@@ -86,6 +94,45 @@ fn each_reshare_extends_the_holders_history_until_a_plan_forgets_it() {
     );
     renew(4).ok();
     assert_eq!(covered_since(&east, "stick/east-5-*.history"), 3);
+}
+
+#[test]
+fn a_copy_from_before_a_reshare_is_restored_with_the_heirs_history_and_share() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    east.sh("mkdir stick; cd stick; dta holder new heir --passphrase-file ../../pass")
+        .ok();
+    fetch_shares(&east).ok();
+    let shares = fetch_shares(&east).ok();
+    east.sh("dta backup --root .; cp -a var/backups/dta/east ../stale")
+        .ok();
+    reshare(&east).ok();
+
+    let check = "dta restore ../stale --root . --check";
+    let ask = "ask any of today's holders for the file east-";
+    assert_output_contains(east.sh(check).failed(4), ask);
+    let checked = east.sh(&format!("{check} --history stick/*.history"));
+    assert_output_contains(checked.ok(), "can be restored");
+
+    east.sh("cp -a stick ..").ok();
+    east.lose();
+    let (mut east, restore) = replacement(&world, "east2", "east");
+    let restore = restore
+        .replace("../east-kept/folder", "../stale")
+        .replace("../east-shares", "../stick")
+        .replace(&east.holder(), &HEIR.replace("stick", "../stick"));
+    assert_output_contains(east.sh(&restore).failed(4), &format!("{ask}2-*.history"));
+
+    let restore = format!("{restore} --history ../stick/*.history");
+    east.sh(&restore).failed(WAITING);
+    east.start();
+    assert_output_contains(east.sh(&restore).ok(), "is restored and unlocked");
+    assert_epoch_without_old_keys(&east, 2);
+    east.sh("cd ../acme; dta request accept-log --dta east --yes")
+        .ok();
+    assert_eq!(fetch_shares(&east).ok(), shares);
+    east.sh("dta backup --root .; dta restore var/backups/dta/east --root . --check")
+        .ok();
 }
 
 #[test]

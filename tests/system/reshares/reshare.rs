@@ -164,7 +164,11 @@ pub fn try_to_open(dta: &Dta, state: &Path, hsm: &SoftHsm) -> Result<(), String>
 }
 
 /// The quorum's half of the lock, from M shares of the set in these manifests.
-fn half_of(dta: &Dta, chain: &ManifestChain, shares: &[(PathBuf, PathBuf)]) -> Zeroizing<[u8; 32]> {
+pub fn half_of(
+    dta: &Dta,
+    chain: &ManifestChain,
+    shares: &[(PathBuf, PathBuf)],
+) -> Zeroizing<[u8; 32]> {
     let mut collector = ShareCollector::new(chain);
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
     for (key, share) in shares {
@@ -177,8 +181,8 @@ fn half_of(dta: &Dta, chain: &ManifestChain, shares: &[(PathBuf, PathBuf)]) -> Z
     collector.combine().unwrap().k_quorum(&set_id)
 }
 
-/// Opens everything in a state directory with that half, and with the other one from the HSM.
-fn open_with(state: &StateDir, half: &Zeroizing<[u8; 32]>, hsm: &SoftHsm) -> Result<(), String> {
+/// K from that half, and from the other one in the HSM.
+pub fn sealing_key(state: &StateDir, half: &[u8; 32], hsm: &SoftHsm) -> Result<SealingKey, String> {
     let chain = state.chain();
     let context = SealContext::from_chain(chain);
     let client = HsmClient::connect(&hsm.socket()).unwrap();
@@ -186,7 +190,12 @@ fn open_with(state: &StateDir, half: &Zeroizing<[u8; 32]>, hsm: &SoftHsm) -> Res
     let wrap = state.wrap_for(&serial).unwrap();
     let k_hsm = unwrap_k_hsm(&client, wrap, &context, &chain.current().check_value)
         .map_err(|e| e.to_string())?;
-    let key = SealingKey::derive(&k_hsm, half, context).map_err(|e| e.to_string())?;
+    SealingKey::derive(&k_hsm, half, context).map_err(|e| e.to_string())
+}
+
+/// Opens everything in a state directory with that half and the HSM.
+fn open_with(state: &StateDir, half: &[u8; 32], hsm: &SoftHsm) -> Result<(), String> {
+    let key = sealing_key(state, half, hsm)?;
     let registry = state.unlock(&key).map_err(|e| e.to_string())?;
     for master in registry.master_keys() {
         key.open_master(master).map_err(|e| e.to_string())?;

@@ -13,7 +13,6 @@ use crate::common::golden::assert_golden;
 use crate::common::process::CommandOutput;
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, copy_directory};
-use crate::reshares::reshare_driver::ReshareDriver;
 
 pub(crate) fn backup(dta: &Dta, name: &str) -> CommandOutput {
     dta.operator(&format!("backup --out {:?}", dta.arg(name)))
@@ -257,31 +256,6 @@ fn without_log_or_word_of_it_or_with_anothers_nothing_is_restored() {
         "{printed}"
     );
     assert!(!dta.path("state").exists());
-}
-
-#[test]
-fn a_backup_from_before_a_reshare_is_refused_and_one_after_it_restored() {
-    let mut dta = Dta::unlocked("moved");
-    let acme = TestCustomer::register(&[&dta], "acme");
-    backup(&dta, "before.backup").ok();
-    let plan = ReshareDriver::new(&dta, 2, 3);
-    plan.run().ok();
-    backup(&dta, "after.backup").ok();
-    dta.authority.as_mut().unwrap().terminate();
-    std::fs::rename(dta.path("state"), dta.path("lost")).unwrap();
-    let printed = restore(&dta, "before.backup", "--log-is-lost").failed(4);
-    for wanted in [
-        "the backup is from epoch 1, but the token is at epoch 2",
-        "made before a reshare",
-        "after the last reshare",
-    ] {
-        assert!(printed.contains(wanted), "{wanted}: {printed}");
-    }
-    let audit = dta.arg("lost/audit");
-    restore(&dta, "after.backup", &format!("--audit {audit:?}")).ok();
-    dta.start_authority();
-    ReshareDriver::with_existing_holders(&dta, 2, 3).unlock(&[1, 3]);
-    assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
 }
 
 #[test]

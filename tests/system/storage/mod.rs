@@ -2,6 +2,7 @@
 
 pub mod backup;
 mod backup_hsms;
+pub mod earlier_backups;
 pub mod forged_state;
 pub mod recover;
 mod recover_terminal;

@@ -138,6 +138,7 @@ fn restored(rig: &AuthorityRig) -> AuditEvent {
     let state = &rig.controller().acquire().state;
     AuditEvent::Restored {
         undone_epoch: None,
+        backup_epoch: None,
         backup: Hex([7; 32]),
         made: 0,
         manifest: Hex(*manifest.hash().as_bytes()),

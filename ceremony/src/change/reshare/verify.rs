@@ -287,11 +287,16 @@ fn check_consents(
     let recorded = transcript.consented.iter();
     let recorded = recorded.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
 
+    let signers = match change.signatures {
+        [] => "nothing, because it was restored from a key history, which has no signatures"
+            .to_owned(),
+        _ => signers.map(named).collect::<Vec<_>>().join(", "),
+    };
     ensure_same(
         "consented",
         &recorded.collect::<Vec<_>>().join(", "),
         "the manifest",
-        &signers.map(named).collect::<Vec<_>>().join(", "),
+        &signers,
     )
 }
 

@@ -41,6 +41,7 @@ fn every_event() -> Vec<AuditEvent> {
         },
         AuditEvent::Restored {
             undone_epoch: None,
+            backup_epoch: None,
             backup: Hex([0xba; 32]),
             made: 1_795_200_480,
             manifest: Hex([0x3b; 32]),

@@ -13,6 +13,7 @@ use crate::plausibility::{holders, set};
 pub fn restored(generation: u64, before: Option<String>) -> AuditEvent {
     AuditEvent::Restored {
         undone_epoch: None,
+        backup_epoch: None,
         backup: Hex([0xba; 32]),
         made: 1_795_200_480,
         manifest: Hex([0x3b; 32]),

@@ -199,6 +199,7 @@ fn a_finish_is_impossible_without_its_threshold_share_unless_the_log_may_lack_th
     };
     let restored = AuditEvent::Restored {
         undone_epoch: None,
+        backup_epoch: None,
         backup: Hex([0xba; 32]),
         made: 1_795_200_480,
         manifest: Hex([0x3b; 32]),

@@ -169,6 +169,10 @@ fn check_event(event: &AuditEvent) -> Option<(AnomalyRule, String)> {
         Outage { seconds, reason, .. } => (Rule::LogTrouble, format!("nothing was issued for {seconds} s: {reason}")),
         ChangeRecovered { change, .. } => (Rule::LogTrouble, format!("found after a crash: {change}")),
 
+        Restored { backup, undone_epoch: None, backup_epoch: Some(epoch), .. } => (
+            Rule::Recovery,
+            format!("restored from backup {backup} of the earlier epoch {epoch}, with a key history"),
+        ),
         Restored { backup, undone_epoch: None, .. } => (Rule::Recovery, format!("restored from backup {backup}")),
         Restored { backup, undone_epoch: Some(epoch), .. } => (
             Rule::Recovery,

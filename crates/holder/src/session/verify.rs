@@ -288,7 +288,9 @@ pub fn verify_session(
     };
 
     // Otherwise the token of an HSM whose addition was signed, but aborted, could ask for shares.
-    check_committed(chain)?;
+    if let Some(manifest) = chain.first_uncommitted() {
+        return Err(SessionRefusal::NotCommitted(manifest.hash()));
+    }
 
     Ok(VerifiedSession {
         incoming,
@@ -299,23 +301,6 @@ pub fn verify_session(
         is_new_log,
         replaced_log,
     })
-}
-
-/// Nothing withdraws the holders' signatures from a change that was aborted. But the authority gives its own signature
-/// away only at the commit, so each manifest needs that of a node which was in force before it. A recovery has no such node.
-fn check_committed(chain: &ManifestChain) -> Result<(), SessionRefusal> {
-    for [before, next] in chain.manifests().array_windows() {
-        let bytes = next.manifest.signed_bytes();
-        let is_committed = next.node_signature.as_ref().is_some_and(|signed| {
-            let mut nodes = before.manifest.node_keys.iter();
-            nodes.any(|key| key.verify(&bytes, signed.signature.as_bytes()).is_ok())
-        });
-        if !is_committed && next.manifest.authorised_by != Some(SetKind::Domain) {
-            return Err(SessionRefusal::NotCommitted(next.manifest.hash()));
-        }
-    }
-
-    Ok(())
 }
 
 /// Forgers must not get a holder to take the share in use for an old one, by listing its id in a manifest of their own.

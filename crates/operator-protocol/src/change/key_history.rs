@@ -54,9 +54,11 @@ impl KeyHistoryFile {
         let chain = ManifestChain::verify(fields.chain)?;
         let file = Self::new(chain, fields.proposal).ok_or(KeyHistoryError::Incomplete)?;
 
+        // Former holders could otherwise append a manifest with a node key of their own, and sign the proposal with it.
         let current = file.chain.current();
         let mut nodes = current.node_keys.iter();
-        if file.proposal.proposal.manifest.predecessor != Some(current.hash())
+        if file.chain.first_uncommitted().is_some()
+            || file.proposal.proposal.manifest.predecessor != Some(current.hash())
             || !nodes.any(|node| file.proposal.is_signed_by(node))
         {
             return Err(KeyHistoryError::NotSigned);
@@ -101,6 +103,13 @@ impl KeyHistoryFile {
             Some(_) => &self.proposal.proposal.manifest,
             None => self.chain.current(),
         }
+    }
+
+    /// All manifests from genesis to [`KeyHistoryFile::manifest`].
+    pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
+        let proposed = self.history.endorsement.as_ref().map(|_| self.manifest());
+        let signed = self.chain.manifests().iter();
+        signed.map(|signed| &signed.manifest).chain(proposed)
     }
 
     fn to_json(&self) -> Vec<u8> {

@@ -20,9 +20,7 @@ mod restore;
 mod size;
 
 use mpin::MasterSecret;
-use quorum::{
-    EarlierKeys, ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp,
-};
+use quorum::{ManifestChain, Name, NodeKey, SignaturePurpose, SignedAdminRecord, Timestamp};
 use sha2::{Digest, Sha256};
 
 pub use self::create::BackupMetadata;
@@ -30,7 +28,7 @@ use self::document::{BackupDocument, BackupTrailer};
 pub use self::error::{BackupError, CreateBackupError};
 pub use self::key::BackupKey;
 #[cfg(feature = "restore")]
-pub use self::restore::RestoreError;
+pub use self::restore::{ManifestKeys, RestoreError};
 pub use self::size::FULL_REGISTRY_LEN;
 use crate::customer::MasterKeyRecord;
 use crate::hsm_secret::WrappedHsmSecret;
@@ -192,11 +190,6 @@ impl StateBackup {
     /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
     pub fn wraps(&self) -> &[WrappedHsmSecret] {
         &self.wraps
-    }
-
-    /// The keys of the epochs before the backup's.
-    pub fn earlier_keys(&self) -> Option<&EarlierKeys> {
-        self.document.earlier_keys.as_ref()
     }
 
     /// The registry, unverified. Use it only for display, unless [`StateBackup::decrypt`] or [`StateBackup::decrypt_with_domain`] has

@@ -3,30 +3,55 @@
 use std::path::Path;
 
 use base::ExitKind;
+use quorum::{EarlierKeys, ManifestChain};
 
 use super::{BackupError, StateBackup};
 use crate::admin_records::insert_admin;
 use crate::error::StateError;
+use crate::hsm_secret::WrappedHsmSecret;
 use crate::key_history::write_earlier_keys;
 use crate::state_dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
 
+/// The manifests and keys under which a backup is restored: its own, or a key history's.
+#[derive(Clone, Debug)]
+pub struct ManifestKeys {
+    pub chain: ManifestChain,
+    /// One for each HSM key of the current manifest.
+    pub wraps: Vec<WrappedHsmSecret>,
+    pub earlier_keys: Option<EarlierKeys>,
+}
+
+impl StateBackup {
+    pub fn manifest_keys(&self) -> ManifestKeys {
+        ManifestKeys {
+            chain: self.chain.clone(),
+            wraps: self.wraps.clone(),
+            earlier_keys: self.document.earlier_keys.clone(),
+        }
+    }
+}
+
 impl StateDir {
     /// Restores the state directory into `path`, atomically. This needs no K: the content is copied byte for byte, and
-    /// the next unlock checks it.
+    /// the next unlock checks it. If `keys` are of a later epoch, that unlock needs [`StateDir::reseal_restored`] first.
     ///
     /// # Errors
     /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the directory is in use or
     /// accessible to other users, or writing fails.
-    pub fn restore(path: &Path, backup: &StateBackup) -> Result<Self, RestoreError> {
+    pub fn restore(
+        path: &Path,
+        backup: &StateBackup,
+        keys: &ManifestKeys,
+    ) -> Result<Self, RestoreError> {
         let document = &backup.document;
         let log_key = document.log_key.sealed()?;
         let backup_key = document.backup_key.sealed()?;
 
         let state = Self::create_with(path, |db| {
-            insert_chain(db, &backup.chain)?;
+            insert_chain(db, &keys.chain)?;
             insert_admin(db, &backup.admin)?;
-            insert_wraps(db, &backup.wraps)?;
-            write_earlier_keys(db, backup.earlier_keys())?;
+            insert_wraps(db, &keys.wraps)?;
+            write_earlier_keys(db, keys.earlier_keys.as_ref())?;
             insert_sealed(db, "log_key", &log_key)?;
             insert_sealed(db, "backup_key", &backup_key)?;
             backup.stored.write(db)

@@ -135,7 +135,12 @@ fn a_backup_with_a_threshold_share_opens_and_restores() {
 
     let read = StateBackup::parse(text.as_bytes()).unwrap();
     assert_eq!(read.decrypt(&key).unwrap(), registry);
-    let restored = StateDir::restore(&directory.path().join("restored"), &read).unwrap();
+    let restored = StateDir::restore(
+        &directory.path().join("restored"),
+        &read,
+        &read.manifest_keys(),
+    )
+    .unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), registry);
     let relabelled = StateBackup::parse(text.replacen("v4", "v1", 1).as_bytes());
     assert!(matches!(relabelled, Err(BackupError::Damaged)));
@@ -174,7 +179,12 @@ fn a_backup_with_a_splits_proposal_or_a_dated_revocation_restores() {
         StateBackup::join_lines(document, trailer),
         backup.to_bytes()
     );
-    let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
+    let restored = StateDir::restore(
+        &directory.path().join("restored"),
+        &backup,
+        &backup.manifest_keys(),
+    )
+    .unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), state.unlock(&key).unwrap());
 
     let dated = crate::RevocationRecord {
@@ -189,7 +199,12 @@ fn a_backup_with_a_splits_proposal_or_a_dated_revocation_restores() {
         .step(&bank, [2; 32], Some(dated));
     state.change_revocation(&key, &step).unwrap();
     let backup = make(&world, &state);
-    let restored = StateDir::restore(&directory.path().join("dated"), &backup).unwrap();
+    let restored = StateDir::restore(
+        &directory.path().join("dated"),
+        &backup,
+        &backup.manifest_keys(),
+    )
+    .unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), state.unlock(&key).unwrap());
 }
 
@@ -475,7 +490,7 @@ fn a_state_directory_out_of_a_backup_is_the_one_that_was_backed_up() {
     let before = state.unlock(&world.key()).unwrap();
     let log_key = state.log_key(&world.key()).unwrap();
     let path = directory.path().join("restored");
-    let mut restored = StateDir::restore(&path, &backup).unwrap();
+    let mut restored = StateDir::restore(&path, &backup, &backup.manifest_keys()).unwrap();
     assert_eq!(restored.unlock(&world.key()).unwrap(), before);
     assert_eq!(*restored.log_key(&world.key()).unwrap(), *log_key);
     assert_eq!(restored.wraps(), state.wraps());
@@ -483,7 +498,7 @@ fn a_state_directory_out_of_a_backup_is_the_one_that_was_backed_up() {
     let changed = restored.add_customer(&world.key(), customer("next"));
     assert_eq!(changed.unwrap().generation, before.generation() + 1);
     drop(restored);
-    let error = StateDir::restore(&path, &backup).unwrap_err();
+    let error = StateDir::restore(&path, &backup, &backup.manifest_keys()).unwrap_err();
     assert!(
         error
             .to_string()
@@ -540,7 +555,12 @@ fn a_backup_carries_the_admin_records_and_a_restored_directory_has_them() {
     state.store_admin_records(&chain).unwrap();
     let backup = make(&world, &state);
     assert_eq!(backup.admin_records(), chain.records());
-    let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
+    let restored = StateDir::restore(
+        &directory.path().join("restored"),
+        &backup,
+        &backup.manifest_keys(),
+    )
+    .unwrap();
     assert_eq!(restored.admin_chain().unwrap(), Some(chain));
     // Only an HSM's token records which admin set holds its SO PIN.
     assert!(restored.admin_numbers().unwrap().is_empty());
@@ -702,4 +722,45 @@ fn a_full_backup_stops_new_customers_and_keys_but_no_restriction() {
     let lift = "DELETE FROM revocation WHERE key = 'ballast'";
     state.db.execute(lift, []).unwrap();
     state.add_customer(&key, customer("post")).unwrap();
+}
+
+#[test]
+fn an_earlier_epochs_backup_is_resealed_only_with_its_own_root_and_for_the_new_recovery_quorum() {
+    let BackupFixture {
+        world,
+        backup,
+        directory,
+        ..
+    } = backed();
+    let next = world.next_with_new_domain();
+    let key = world.key_of(&next);
+    let mut keys = ManifestKeys {
+        chain: world.chain(),
+        wraps: next.wraps(),
+        earlier_keys: Some(world.key().extend_history(None, Some(&key)).unwrap()),
+    };
+    keys.chain.append(next.manifest.clone()).unwrap();
+    let mut state = StateDir::restore(&directory.path().join("restored"), &backup, &keys).unwrap();
+    let epoch = quorum::Epoch::GENESIS;
+
+    // Whoever knew the earlier K could have made any other registry.
+    state
+        .reseal_restored(&key, epoch, [0; 32], [1; 16])
+        .unwrap();
+    let error = state.unlock(&key).unwrap_err().to_string();
+    assert!(error.contains("changed"), "{error}");
+
+    // The second time finds nothing to do.
+    for _ in 0..2 {
+        state
+            .reseal_restored(&key, epoch, backup.root(), [1; 16])
+            .unwrap();
+    }
+    state.unlock(&key).unwrap();
+    assert_eq!(state.generation().unwrap(), backup.generation() + 1);
+
+    let later = try_make(&state, &key, &node_key()).unwrap();
+    assert_eq!(later.manifest_keys().earlier_keys, keys.earlier_keys);
+    let decrypted = later.decrypt_with_domain(&next.domain_key(&keys.chain));
+    assert_eq!(decrypted.unwrap().master_keys().count(), 2);
 }
