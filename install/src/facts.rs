@@ -8,14 +8,16 @@ use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use base::Result;
-use base::error::failed;
+use base::{Result, files};
 use cli_support::operator_client::OperatorSocketArgs;
+use cli_support::{Instance, InstanceKind};
 use operator_protocol::operator::StatusReport;
+use quorum::ManifestChain;
+use state::{StateDir, StateError};
 
 /// Whether `path` leads to anything. A broken link does not.
 pub(crate) fn exists(path: &Path) -> Result<bool> {
-    Ok(metadata(path)?.is_some())
+    Ok(files::exists(path)?)
 }
 
 pub(crate) fn is_file(path: &Path) -> Result<bool> {
@@ -27,7 +29,7 @@ pub(crate) fn is_dir(path: &Path) -> Result<bool> {
 }
 
 pub(crate) fn is_symlink(path: &Path) -> Result<bool> {
-    Ok(if_present(path, path.symlink_metadata())?.is_some_and(|found| found.is_symlink()))
+    Ok(files::entry_at(path)?.is_some_and(|found| found.is_symlink()))
 }
 
 fn metadata(path: &Path) -> Result<Option<Metadata>> {
@@ -36,15 +38,7 @@ fn metadata(path: &Path) -> Result<Option<Metadata>> {
 
 /// Turns the outcome of reading `path` into a fact.
 pub(crate) fn if_present<T>(path: &Path, read: io::Result<T>) -> Result<Option<T>> {
-    match read {
-        Ok(found) => Ok(Some(found)),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Ok(None)
-        }
-        Err(error) => Err(failed(format!("cannot read {}", path.display()))
-            .because(error)
-            .remedy_is("make that path readable, or run the same command as root")),
-    }
+    Ok(files::unless_absent(path, read)?)
 }
 
 /// The status of the authority, or `None` if nothing listens on its socket. A frozen authority is an error.
@@ -56,4 +50,13 @@ pub(crate) fn authority(socket: &OperatorSocketArgs) -> Result<Option<StatusRepo
             _ => Err(error),
         }
     })
+}
+
+/// The manifests of the state in a directory, which is opened as the authority's user.
+pub(crate) fn state_chain(
+    instance: &Instance,
+    directory: &Path,
+) -> Result<Result<ManifestChain, StateError>> {
+    let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
+    instance.run_as_user(InstanceKind::Dta.user(), open)
 }

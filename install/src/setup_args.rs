@@ -399,34 +399,31 @@ impl CertificateArgs {
     }
 }
 
+/// Refuses a flag for PostgreSQL that says something else than the files of a login service that is set up.
+pub(crate) fn ensure_same_database(
+    instance: &Instance,
+    url: Option<&str>,
+    password_file: Option<&Path>,
+    ca_file: Option<&Path>,
+) -> Result {
+    instance.ensure_setting("--database", url, ServerRole::Verifier, "database.url")?;
+    for (given, key) in [
+        (password_file, "database.password_file"),
+        (ca_file, "database.ca_file"),
+    ] {
+        let flag = format!("--{}", key.replace(['.', '_'], "-"));
+        let copy = instance.resolved_path(ServerRole::Verifier, key)?;
+        ensure_same_file_content(&flag, given, &copy.unwrap_or_else(|| instance.etc(key)))?;
+    }
+    Ok(())
+}
+
 impl LoginSetupArgs {
     /// For a login that is set up: refuses each flag that says something else than its files.
     pub(crate) fn ensure_matches_config(&self, instance: &Instance) -> Result {
-        instance.ensure_setting(
-            "--database",
-            self.database.as_ref(),
-            ServerRole::Verifier,
-            "database.url",
-        )?;
-
-        for (flag, given, key) in [
-            (
-                "--database-password-file",
-                &self.database_password_file,
-                "database.password_file",
-            ),
-            (
-                "--database-ca-file",
-                &self.database_ca_file,
-                "database.ca_file",
-            ),
-        ] {
-            let copy = instance
-                .setting(ServerRole::Verifier, key)?
-                .pop()
-                .unwrap_or(key.to_owned());
-            ensure_same_file_content(flag, given.as_deref(), &instance.etc(&copy))?;
-        }
+        let password = self.database_password_file.as_deref();
+        let ca = self.database_ca_file.as_deref();
+        ensure_same_database(instance, self.database.as_deref(), password, ca)?;
 
         let key = "behind.proxies";
         instance.ensure_setting(

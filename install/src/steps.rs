@@ -109,12 +109,6 @@ impl DtaSubprocess {
         let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
         stdout_if_succeeded(ran.output().map_err(failed)?)
     }
-
-    /// Runs the command without showing anything. Returns whether it has succeeded, and its standard output.
-    pub(crate) fn run_quietly(mut self) -> Result<(bool, Vec<u8>)> {
-        let ran = self.0.output().map_err(failed)?;
-        Ok((ran.status.success(), ran.stdout))
-    }
 }
 
 /// A step that has failed passes its exit code on.
@@ -321,23 +315,29 @@ pub(crate) fn stop_services(instance: &Instance, units: &[&str]) -> Result {
 }
 
 /// Has systemd start `units`, now and at every boot, and waits until `is_ready`. Without systemd, the operator starts
-/// `roles` by hand.
+/// `roles` by hand. Returns whether a unit had to be enabled or started.
 pub(crate) fn start_services(
     instance: &Instance,
     units: &[&str],
     roles: &[ServerRole],
     is_ready: impl Fn() -> bool,
-) -> Result {
+) -> Result<bool> {
     let hsm_instance = instance.active_hsm_instance()?;
     let instance_of = |role| match role {
         ServerRole::Hsm => &hsm_instance,
         _ => instance,
     };
 
+    let mut was_down = false;
     if instance.has_systemd() {
+        let services = Vec::from_iter(roles.iter().map(|&role| instance_of(role).unit(role)));
+        was_down = !units
+            .iter()
+            .all(|it| passes("is-enabled", it) && passes("is-active", it))
+            || !services.iter().all(|it| passes("is-active", it));
+
         systemctl(&[&["enable", "--now"], units].concat())?;
         // A target starts even if one of its services fails.
-        let services = roles.iter().map(|&role| instance_of(role).unit(role));
         run_checked(Command::new("systemctl").arg("start").args(services))?;
     } else if let Ok(how) = std::env::var(START_WITH_VARIABLE) {
         // They may have been started a moment ago.
@@ -373,35 +373,12 @@ pub(crate) fn start_services(
         );
         return Err(failed("the services have started, but are not ready").remedy_is(remedy));
     }
-    Ok(())
+    Ok(was_down)
 }
 
-/// Whether [`start_services`] would enable or start any unit.
-pub(crate) fn needs_starting(
-    instance: &Instance,
-    units: &[&str],
-    roles: &[ServerRole],
-) -> Result<bool> {
-    if !instance.has_systemd() {
-        return Ok(false);
-    }
-
-    // Given several units, systemctl succeeds if any one of them passes.
-    let passes = |test: &str, unit: &str| {
-        let status = Command::new("systemctl")
-            .args([test, "--quiet", unit])
-            .status();
-        status.is_ok_and(|status| status.success())
-    };
-    let hsm_instance = instance.active_hsm_instance()?;
-    let mut services = roles.iter().map(|&role| match role {
-        ServerRole::Hsm => hsm_instance.unit(role),
-        _ => instance.unit(role),
-    });
-    Ok(!units
-        .iter()
-        .all(|unit| passes("is-enabled", unit) && passes("is-active", unit))
-        || !services.all(|unit| passes("is-active", &unit)))
+/// Tests one unit. Given several, systemctl would succeed if any one of them passes.
+fn passes(test: &str, unit: &str) -> bool {
+    run_checked(Command::new("systemctl").args([test, "--quiet", unit])).is_ok()
 }
 
 fn services_not_running(roles: &[ServerRole]) -> Error {

@@ -408,7 +408,7 @@ impl TestDta {
         log.checkpoint(sign_as_node).unwrap();
     }
 
-    /// Appends an entry to this D-TA's log in any directory.
+    /// Appends and signs an entry of this D-TA's log in any directory.
     pub(crate) fn log_in(&self, directory: &Path, event: AuditEvent) {
         let options = LogOptions {
             anchor_dir: None,
@@ -416,6 +416,7 @@ impl TestDta {
         };
         let (log, _) = AuditLog::open(directory, &self.log_key(), options).unwrap();
         log.append_blocking(event).unwrap();
+        log.checkpoint(sign_as_node).unwrap();
     }
 
     pub(crate) fn reshare(&mut self) {

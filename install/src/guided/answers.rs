@@ -22,18 +22,19 @@ pub(super) struct ReceivedAnswer {
     pub(super) dta: DtaPins,
 }
 
+/// The login service's request, if it has made one.
+pub(super) fn find_request(instance: &Instance) -> Result<Option<CustomerRegistrationRequest>> {
+    let file = instance.etc(REQUEST_FILE);
+    let read = || steps::read_armoured(&file, CustomerRegistrationRequest::from_armour);
+    facts::exists(&file)?.then(read).transpose()
+}
+
 pub(super) fn load_request(instance: &Instance) -> Result<CustomerRegistrationRequest> {
-    if !facts::exists(&instance.etc(REQUEST_FILE))? {
-        return Err(usage(format!(
-            "{} contains no request",
-            instance.config_dir().display()
-        ))
-        .remedy_is("run this command on the machine where you ran `dta login request`"));
-    }
-    steps::read_armoured(
-        &instance.etc(REQUEST_FILE),
-        CustomerRegistrationRequest::from_armour,
-    )
+    find_request(instance)?.ok_or_else(|| {
+        let directory = instance.config_dir();
+        usage(format!("{} contains no request", directory.display()))
+            .remedy_is("run this command on the machine where you ran `dta login request`")
+    })
 }
 
 /// Reads one answer from each D-TA, and checks that all answer this login service's request.

@@ -23,7 +23,6 @@ use operator_protocol::operator::{AuthorityState, CustomerListReply, OperatorOp}
 use operator_protocol::records::RECORDS_DIR;
 use operator_protocol::temporary_holder;
 use quorum::ManifestChain;
-use state::StateDir;
 use tempfile::NamedTempFile;
 
 use super::TRIAL_WARNING;
@@ -342,10 +341,7 @@ impl<'a> GuidedInit<'a> {
         if facts::authority(&self.socket)?.is_some() {
             return manifest_chain(&self.socket);
         }
-        let directory = &self.state_dir;
-        let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
-        let opened = self.instance.run_as_user(InstanceKind::Dta.user(), open)?;
-        opened.map_err(|error| {
+        facts::state_chain(self.instance, &self.state_dir)?.map_err(|error| {
             failed("cannot read the current holders")
                 .with_remedy(error.remedy())
                 .because(error)
@@ -356,12 +352,13 @@ impl<'a> GuidedInit<'a> {
     fn start_services(&self) -> Result<bool> {
         print_heading(4, 5, "the services");
         let target = InstanceKind::Dta.systemd_target(&self.instance.name);
-        let roles = InstanceKind::Dta.roles();
-        let was_down = steps::needs_starting(self.instance, &[&target], &roles)?;
-        steps::start_services(self.instance, &[&target], &roles, || {
-            self.socket.status().is_ok()
-        })?;
-        Ok(was_down)
+        let is_ready = || self.socket.status().is_ok();
+        steps::start_services(
+            self.instance,
+            &[&target],
+            &InstanceKind::Dta.roles(),
+            is_ready,
+        )
     }
 
     /// Returns whether the D-TA was sealed.

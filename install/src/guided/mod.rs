@@ -74,7 +74,7 @@ impl<'a> ArmourOutput<'a> {
         let Some(file) = self.file else {
             return Ok(());
         };
-        let Ok(metadata) = file.symlink_metadata() else {
+        let Some(metadata) = files::entry_at(file)? else {
             return Ok(());
         };
         if metadata.is_file() && (metadata.len() == 0 || self.is_earlier_output(file)) {

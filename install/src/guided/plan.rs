@@ -20,7 +20,7 @@ use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
 use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
 use operator_protocol::records::RECORDS_DIR;
-use quorum::{HolderKey, HolderSet, Manifest, ManifestChain, SetKind};
+use quorum::{HolderKey, Manifest, ManifestChain, SetKind};
 
 use crate::facts;
 use crate::setup_args::flag_or_prompt;
@@ -69,12 +69,6 @@ impl ParticipantArgs {
         manifest: &Manifest,
         approval: Option<&ApprovalPlan>,
     ) -> Result {
-        let unlock = Some(&manifest.unlock);
-        let domain = manifest.set(SetKind::Domain);
-        let is_m = |given: Option<u8>, set: Option<&HolderSet>| {
-            given.is_none_or(|m| set.is_some_and(|set| set.threshold().m() == m))
-        };
-
         // The keys that an earlier run has generated may be in another directory, so their names stand for them.
         let roster = manifest.unlock.roster();
         let is_generated = |name: &str| self.new_holders.iter().any(|new| new.as_str() == name);
@@ -86,29 +80,12 @@ impl ParticipantArgs {
             || others.len() + self.new_holders.len() == roster.len()
                 && have_keys(&self.holders, &others)?;
 
-        let recovery = domain.iter().flat_map(|set| set.roster());
-        let recovery = Vec::from_iter(recovery.map(|holder| holder.sign_key));
-        let approvers = approval.iter().flat_map(|approval| &approval.approvers);
-        let approvers = Vec::from_iter(approvers.map(|approver| approver.sign_key));
-
-        let flags = [
-            ("--holder-pub or --new-holder", has_holders),
-            ("--m", is_m(self.m, unlock)),
-            (
-                "--domain-pub",
-                self.domain.is_empty() || have_keys(&self.domain, &recovery)?,
-            ),
-            ("--domain-m", is_m(self.domain_m, domain)),
-            (
-                "--approver-pub",
-                self.approvers.is_empty() || have_keys(&self.approvers, &approvers)?,
-            ),
-            (
-                "--approval",
-                self.approvals.is_empty() || approval.is_some(),
-            ),
-        ];
-        let Some((flag, _)) = flags.into_iter().find(|(_, is_in_force)| !is_in_force) else {
+        let domain = manifest.set(SetKind::Domain).map(|set| {
+            let keys = set.roster().iter().map(|holder| holder.sign_key);
+            (set.threshold().m(), keys.collect())
+        });
+        let m = manifest.unlock.threshold().m();
+        let Some(flag) = self.contradicting_flag(has_holders, m, domain, approval)? else {
             return Ok(());
         };
 
@@ -121,6 +98,38 @@ impl ParticipantArgs {
         .remedy_is(
             "correct or omit that flag; only a reshare changes the holders and the approvers",
         ))
+    }
+
+    /// The first flag that names other people than these. `domain` is the recovery quorum's threshold and keys.
+    fn contradicting_flag(
+        &self,
+        has_holders: bool,
+        m: u8,
+        domain: Option<(u8, Vec<HolderKey>)>,
+        approval: Option<&ApprovalPlan>,
+    ) -> Result<Option<&'static str>> {
+        let (domain_m, domain) = domain.unzip();
+        let has_domain =
+            self.domain.is_empty() || have_keys(&self.domain, &domain.unwrap_or_default())?;
+        let approvers = approval.iter().flat_map(|approval| &approval.approvers);
+        let approvers = Vec::from_iter(approvers.map(|approver| approver.sign_key));
+        let has_approvers = self.approvers.is_empty() || have_keys(&self.approvers, &approvers)?;
+
+        let flags = [
+            ("--holder-pub or --new-holder", has_holders),
+            ("--m", self.m.is_none_or(|given| given == m)),
+            ("--domain-pub", has_domain),
+            (
+                "--domain-m",
+                self.domain_m.is_none() || self.domain_m == domain_m,
+            ),
+            ("--approver-pub", has_approvers),
+            (
+                "--approval",
+                self.approvals.is_empty() || approval.is_some(),
+            ),
+        ];
+        Ok(flags.into_iter().find(|(_, fits)| !fits).map(|it| it.0))
     }
 }
 
@@ -246,49 +255,16 @@ impl CeremonyPlanner<'_> {
             .map(|name| public_path(Path::new(""), name));
         let holders = Vec::from_iter(args.holders.iter().cloned().chain(generated));
 
-        let keys_of = |set: Option<&HolderSetPlan>| {
-            Vec::from_iter(
-                set.into_iter()
-                    .flat_map(|set| &set.holders)
-                    .map(|it| it.sign_key),
-            )
-        };
-        let approvers = plan
-            .approval
-            .iter()
-            .flat_map(|approval| &approval.approvers);
+        let keys_of =
+            |set: &HolderSetPlan| Vec::from_iter(set.holders.iter().map(|it| it.sign_key));
+        // A new holder whose key has yet to be generated is not in the plan.
+        let has_holders =
+            holders.is_empty() || have_keys(&holders, &keys_of(&plan.unlock)).unwrap_or(false);
+        let domain = (plan.domain.as_ref()).map(|set| (set.threshold.m(), keys_of(set)));
 
-        let keys_match = |files: &[PathBuf], planned: Vec<_>| {
-            let given = read_public_files(files)
-                .map(|all| Vec::from_iter(all.iter().map(|it| it.sign_key)));
-            files.is_empty() || given.is_ok_and(|given| given == planned)
-        };
-        let is_m = |given: Option<u8>, set: Option<&HolderSetPlan>| {
-            given.is_none_or(|m| set.is_some_and(|set| set.threshold.m() == m))
-        };
-
-        let unlock = Some(&plan.unlock);
-        let domain = plan.domain.as_ref();
-        let flags = [
-            (
-                "--holder-pub or --new-holder",
-                keys_match(&holders, keys_of(unlock)),
-            ),
-            ("--m", is_m(args.m, unlock)),
-            ("--domain-pub", keys_match(&args.domain, keys_of(domain))),
-            ("--domain-m", is_m(args.domain_m, domain)),
-            (
-                "--approver-pub",
-                keys_match(&args.approvers, approvers.map(|it| it.sign_key).collect()),
-            ),
-            (
-                "--approval",
-                args.approvals.is_empty() || plan.approval.is_some(),
-            ),
-        ];
-
-        match flags.into_iter().find(|(_, is_in_plan)| !is_in_plan) {
-            Some((flag, _)) => Err(conflict(format!(
+        let m = plan.unlock.threshold.m();
+        match args.contradicting_flag(has_holders, m, domain, plan.approval.as_ref())? {
+            Some(flag) => Err(conflict(format!(
                 "the plan in {} does not match {flag}",
                 self.file.display()
             ))

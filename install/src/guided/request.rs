@@ -17,6 +17,7 @@ use state::{CustomerId, PermitWindow};
 use wire::keys::{SignatureAlgorithm, SigningKey};
 
 use super::ArmourOutput;
+use super::answers::find_request;
 use super::key_change_record::KeyChangeRecord;
 use crate::facts;
 use crate::login_selector::{LoginSelector, REQUEST_FILE};
@@ -84,13 +85,9 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
 
     let file = instance.etc(REQUEST_FILE);
     let is_set_up = instance.has_role(ServerRole::Verifier);
-    let earlier = match (facts::exists(&file)?, is_set_up) {
-        (true, _) => Some(steps::read_armoured(
-            &file,
-            CustomerRegistrationRequest::from_armour,
-        )?),
-        (false, true) => Some(request_from_config(&instance, args)?),
-        (false, false) => None,
+    let earlier = match find_request(&instance)? {
+        None if is_set_up => Some(request_from_config(&instance, args)?),
+        found => found,
     };
 
     let issuer = (args.issuer.clone()).or(earlier.as_ref().map(|it| it.issuer.clone()));
@@ -194,14 +191,7 @@ fn request_new_keys(
         return Ok(last.request);
     }
 
-    let in_use = if facts::exists(&instance.etc(REQUEST_FILE))? {
-        steps::read_armoured(
-            &instance.etc(REQUEST_FILE),
-            CustomerRegistrationRequest::from_armour,
-        )?
-    } else {
-        request_from_config(instance, args)?
-    };
+    let in_use = find_request(instance)?.map_or_else(|| request_from_config(instance, args), Ok)?;
     let customer = match &args.customer {
         Some(customer) => customer.clone(),
         None => next_customer_name(&in_use.customer, number_in_use, number)?,

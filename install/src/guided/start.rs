@@ -168,8 +168,7 @@ pub(super) fn start(args: &mut LoginStartArgs, splitter: &dyn KeySplitter) -> Re
     ];
     let roles = InstanceKind::Login.roles();
     let units = [units[0].as_str(), &units[1]];
-    changed |= steps::needs_starting(&instance, &units, &roles)?;
-    steps::start_services(&instance, &units, &roles, || {
+    changed |= steps::start_services(&instance, &units, &roles, || {
         steps::is_login_ready(&instance)
     })?;
 

@@ -22,10 +22,10 @@ use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use operator_protocol::change::KeyHistoryFile;
 use operator_protocol::log_names::verifier_for_all_nodes;
-use quorum::{Manifest, ManifestChain};
+use quorum::Manifest;
 use serde_json::json;
+use state::StateError;
 use state::backup::StateBackup;
-use state::{StateDir, StateError};
 
 use super::backup_source::BackupSource;
 use super::old_log::RestoredLogStart;
@@ -366,7 +366,7 @@ impl<'a> DtaRestore<'a> {
 
     /// Whether the state in a directory is undamaged.
     fn is_whole(&self, directory: &Path) -> Result<bool> {
-        match self.read_chain(directory)? {
+        match facts::state_chain(self.instance, directory)? {
             Ok(_) | Err(StateError::InUse { .. }) => Ok(true),
             Err(error) if is_corruption(&error) => Ok(false),
             Err(error) => Err(
@@ -375,15 +375,6 @@ impl<'a> DtaRestore<'a> {
                     .because(error),
             ),
         }
-    }
-
-    /// Opens the state in a directory as the authority's user.
-    fn read_chain(
-        &self,
-        directory: &Path,
-    ) -> Result<std::result::Result<ManifestChain, StateError>> {
-        let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
-        self.instance.run_as_user(InstanceKind::Dta.user(), open)
     }
 
     /// Refuses to replace a running D-TA or another D-TA. A state that still opens is replaced only if a flag asks for
@@ -430,7 +421,7 @@ impl<'a> DtaRestore<'a> {
             }
             manifest_chain(&self.socket)?
         } else if facts::exists(&state_dir.join(STATE_FILE))? {
-            match self.read_chain(state_dir)? {
+            match facts::state_chain(instance, state_dir)? {
                 Ok(chain) => chain,
                 Err(error) if is_corruption(&error) => {
                     print_wrapped(

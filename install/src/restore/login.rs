@@ -7,7 +7,7 @@ use base::plural::pluralise;
 use base::text::MAX_FILE_LEN;
 use base::{Result, files};
 use cli_support::output::is_json;
-use cli_support::settings::{self, ensure_same_file_content};
+use cli_support::settings;
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
 use client::failure;
@@ -21,6 +21,7 @@ use super::args::PostgresArgs;
 use super::progress::{LoginFacts, LoginStep, next_for_login};
 use super::{InstanceRestore, config_files, print_losses};
 use crate::setup::login::{DATABASE_CA, DATABASE_PASSWORD, create_directories};
+use crate::setup_args::ensure_same_database;
 use crate::steps::{self, print_heading};
 use crate::{accept_log, customer_client, facts};
 
@@ -115,7 +116,10 @@ impl InstanceRestore<'_> {
 
     fn apply_login_flags(&self) -> Result {
         print_heading(2, 4, "this machine");
-        (self.args.login.postgres).ensure_matches_config(&self.instance)?;
+        let flags = &self.args.login.postgres;
+        let password = flags.database_password_file.as_deref();
+        let ca = flags.database_ca_file.as_deref();
+        ensure_same_database(&self.instance, flags.database.as_deref(), password, ca)?;
         create_directories(&self.instance)?;
         self.install_certificate(ServerRole::Portal)
     }
@@ -411,25 +415,5 @@ impl PostgresArgs {
             document.to_string().as_bytes(),
             &file,
         )?)
-    }
-
-    /// Once the database is restored: refuses each flag that contradicts the instance's files.
-    fn ensure_matches_config(&self, instance: &Instance) -> Result {
-        instance.ensure_setting(
-            "--database",
-            self.database.as_ref(),
-            ServerRole::Verifier,
-            "database.url",
-        )?;
-        ensure_same_file_content(
-            "--database-password-file",
-            self.database_password_file.as_deref(),
-            &instance.etc(DATABASE_PASSWORD),
-        )?;
-        ensure_same_file_content(
-            "--database-ca-file",
-            self.database_ca_file.as_deref(),
-            &instance.etc(DATABASE_CA),
-        )
     }
 }

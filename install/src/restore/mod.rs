@@ -510,7 +510,7 @@ impl<'a> InstanceRestore<'a> {
         let mut units = Vec::from_iter(self.configuration.units.iter().map(String::as_str));
         units.retain(|unit| *unit != target);
         units.insert(0, &target);
-        steps::start_services(&self.instance, &units, roles, is_ready)
+        steps::start_services(&self.instance, &units, roles, is_ready).map(drop)
     }
 
     /// Makes the first backup on this machine, and ends the restore.

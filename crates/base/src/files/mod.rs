@@ -150,7 +150,8 @@ pub fn entry_at(path: &Path) -> Result<Option<std::fs::Metadata>, FileError> {
     unless_absent(path, path.symlink_metadata())
 }
 
-fn unless_absent<T>(path: &Path, found: io::Result<T>) -> Result<Option<T>, FileError> {
+/// Turns the outcome of reading `path` into `None` if nothing is there.
+pub fn unless_absent<T>(path: &Path, found: io::Result<T>) -> Result<Option<T>, FileError> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match found {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
