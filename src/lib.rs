@@ -25,6 +25,7 @@ use std::process::ExitCode;
 
 use base::{Error, ExitKind, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use install::backup::{back_up_change, back_up_new_manifest, with_manifest_backup};
 use server_support::config_reload::{ReloadableConfig, ServerConfigFile};
 // The feature has these only so that the demo and the tests share one build: see Cargo.toml.
 #[cfg(feature = "system-tests")]
@@ -239,9 +240,7 @@ pub fn main() -> ExitCode {
         }
         code.into()
     } else {
-        let code = error_output::finish(run(cli.command));
-        install::backup::after_command();
-        code
+        error_output::finish(run(cli.command))
     }
 }
 
@@ -343,7 +342,11 @@ fn run(command: TopLevelCommand) -> Result {
                 &args.config,
                 ceremony::cli::last_attempt_policy(args.spend_last_try),
             ),
-            Some(HsmSubcommand::Ceremony(command)) => ceremony::change::hsms::run_hsm(*command),
+            Some(HsmSubcommand::Ceremony(command)) => {
+                with_manifest_backup(command.changed_dta(), || {
+                    ceremony::change::hsms::run_hsm(*command)
+                })
+            }
             Some(HsmSubcommand::Reclaim(args)) => install::reclaim(&args),
         },
         TopLevelCommand::Demo(args) => commands::demo::demo(&args),
@@ -385,14 +388,30 @@ fn run(command: TopLevelCommand) -> Result {
         TopLevelCommand::Console { config } => login_console::run(&config),
         TopLevelCommand::User(command) => commands::user::run_user(command),
         TopLevelCommand::App(command) => commands::app::run_app(command),
-        TopLevelCommand::Ceremony(command) => ceremony::command::run_ceremony(command),
+        TopLevelCommand::Ceremony(command) => with_manifest_backup(command.changed_dta(), || {
+            ceremony::command::run_ceremony(command)
+        }),
         TopLevelCommand::Holder(command) => ceremony::command::run_holder(command),
-        TopLevelCommand::Unlock(args) => ceremony::unlock::run_unlock(args),
+        TopLevelCommand::Unlock(args) => {
+            // What a ceremony has changed while the authority was stopped can be backed up only now.
+            let socket = args.socket.clone();
+            ceremony::unlock::run_unlock(args).inspect(|()| back_up_change(&socket, false))
+        }
         TopLevelCommand::Answer(args) => ceremony::command::run_answer(args),
         TopLevelCommand::Reshare(args) => {
-            ceremony::change::reshare::run_guided(*args, install::backup::after_command)
+            // A run may fail after its commit.
+            let socket = args.socket.clone();
+            ceremony::change::reshare::run_guided(*args, back_up_new_manifest)
+                .inspect_err(|_| back_up_change(&socket, false))
         }
-        TopLevelCommand::Session(command) => ceremony::unlock::run_session(command),
+        TopLevelCommand::Session(command) => {
+            let socket = command.unlocked_dta();
+            let outcome = ceremony::unlock::run_session(command);
+            if let Some(socket) = socket {
+                back_up_change(&socket, false);
+            }
+            outcome
+        }
         TopLevelCommand::Lock(args) => commands::status::run_lock(args),
         TopLevelCommand::Status(args) => commands::status::status(&args),
         TopLevelCommand::Customer(command) => commands::customer::run_customer(command),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use audit::{RotationPeriod, ShardPolicy};
 use serde::Deserialize;
+use server_support::backup_stamps::InstanceBackups;
 use server_support::config::{LoopbackAddr, PublicUrlAuthority};
 
 /// The contents of `authority.toml`. `docs/samples/authority.toml` explains each key.
@@ -59,6 +60,9 @@ pub struct Config {
     /// The size in MiB at which the audit log starts a new shard.
     #[serde(default)]
     pub audit_shard_mib: ShardMib,
+    /// Not a key: the running authority sets this, if the file is an instance's.
+    #[serde(skip)]
+    pub backups: Option<InstanceBackups>,
 }
 
 impl Config {

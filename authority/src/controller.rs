@@ -56,6 +56,7 @@ pub(crate) struct ControllerComponents {
     pub(crate) usage: Arc<UsageTracker>,
     pub(crate) plans: PlanTracker,
     pub(crate) backups: BackupTracker,
+    pub(crate) backup_folder: Option<server_support::backup_stamps::InstanceBackups>,
     pub(crate) split_orders: SplitOrderTracker,
     pub(crate) status: Arc<StatusTracker>,
     pub(crate) snapshots: watch::Sender<Arc<RegistrySnapshot>>,
@@ -161,6 +162,12 @@ impl Controller {
     pub(crate) fn with_revocation_tracker(self, tracker: RevocationTracker) -> Self {
         self.acquire().revocation_tracker = tracker;
         self
+    }
+
+    /// Whether the instance has a configured copy of its backups, and that copy lacks the present state.
+    pub(crate) fn awaits_copy(&self, state: &StateDir) -> bool {
+        (self.shared.backup_folder.as_ref())
+            .is_some_and(|it| it.awaits_copy(state.state_digest().ok()))
     }
 
     /// Performs an operation for an operator.
@@ -292,6 +299,14 @@ impl Controller {
                 self.confirm_clock(operator).map(OperatorReplyBody::from)
             }
             OperatorOp::Status {} => Ok(self.shared.status.report().into()),
+            OperatorOp::CopyCheck {} if self.awaits_copy(&controller.state) => Err(with_remedy(
+                Problem::new(
+                    ProblemType::Conflict,
+                    "the off-site backup does not include the latest change",
+                ),
+                Some("have root run `dta doctor`"),
+            )),
+            OperatorOp::CopyCheck {} => Ok(self.shared.status.report().into()),
             OperatorOp::ManifestChain {} => Ok(manifest_chain(&controller.state).into()),
             OperatorOp::Records { offered } => {
                 records::complete(&controller.state, offered).map(OperatorReplyBody::from)

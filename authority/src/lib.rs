@@ -59,6 +59,7 @@ use std::time::Duration;
 use base::time::unix_seconds;
 use base::{Error, ExitKind, Result};
 use operator_protocol::log_names::AUDIT_DIR;
+use server_support::backup_stamps::InstanceBackups;
 use server_support::certificates::ConfiguredCertificate;
 use server_support::config::LoopbackAddr;
 use server_support::config_reload::ServerConfigFile;
@@ -100,7 +101,8 @@ pub fn run(file: PathBuf) -> Result {
     let (hangup, hangups) = watch::channel(());
     process::init_server(move || hangup.send_replace(()))?;
 
-    let (file, config) = ServerConfigFile::<Config>::open(file)?;
+    let (file, mut config) = ServerConfigFile::<Config>::open(file)?;
+    config.backups = InstanceBackups::of(file.path(), "dta");
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
     state::check_memory_locking(1).map_err(|error| {
@@ -300,6 +302,7 @@ fn assemble(config: &Config, startup: StartupState) -> AuthorityComponents {
             usage: Arc::clone(&usage),
             plans,
             backups,
+            backup_folder: config.backups.clone(),
             split_orders: orders,
             status: Arc::clone(&status),
             snapshots: sender,

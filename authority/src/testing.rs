@@ -204,6 +204,7 @@ impl StateFixture {
             true,
         );
         let shared = ControllerComponents {
+            backup_folder: None,
             token: token(),
             owner,
             checkpointer: Arc::new(checkpointer),

@@ -126,7 +126,8 @@ for_long-tests() {
   for_repetitions
   for_bare
   for_package
-  for package in podman runc mosquitto slapd; do need "$package"; done
+  for package in podman runc mosquitto slapd sshfs restic rclone; do need "$package"; done
+  need openssh-server has sshd
   need apache2-bin has apache2
   need qemu-user has qemu-x86_64
   need systemd-container has systemd-nspawn

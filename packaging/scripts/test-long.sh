@@ -23,7 +23,7 @@ for subject in "${subjects[@]}"; do
 done
 
 repeated=(crates ceremony login-core login-model "${subjects[@]}" others)
-outside=(timing upgrade other-hsms relying-parties witness django)
+outside=(timing upgrade other-hsms relying-parties witness django destinations)
 built=(authority packages systemd offline reproducible image arm64 macos wasm)
 bare=(debian-12 debian-12-all debian-13)
 parts=("${repeated[@]}" "${outside[@]}" "${built[@]}" "${bare[@]}")
@@ -44,6 +44,7 @@ part() {
     relying-parties) programs; $scripts/relying-parties.sh ;;
     witness) programs; $scripts/logs.sh ;;
     django) programs; $scripts/test.sh --run-ignored only -E 'test(a_django_site_)' ;;
+    destinations) tools; cargo build --release --locked --bin dta; tests/package/destinations.sh target/release/dta ;;
 
     authority) tools; $scripts/authority.sh same ;;
     packages) tools; packaging/build.sh; packaging/rpm.sh; tests/package/rpm.sh; tests/package/processors.sh; tests/package/glibc.sh ;;

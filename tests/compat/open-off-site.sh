@@ -31,8 +31,9 @@ check "the D-TA itself starts" serve east hsm authority proxy
 check "a new share unlocks it" unlock new-shares
 check "it has both master keys" same_keys
 check "its old seal key is still there" pending [3,1]
-copies() { dta backup "${E[@]}" && dta restore "$AWAY/east" --check "${E[@]}" && pending [3,1]; }
-check "the old program copies into the old folder, and that key stays" copies
+copies() { dta backup "${E[@]}" && [ ! -e east/etc/dta/east/copy-backup ] && grep -F "$AWAY" east/etc/dta/east/backup.toml &&
+  dta restore "$AWAY/east" --check "${E[@]}" && pending [3,1]; }
+check "the old program becomes a setting, the copy goes into the old folder, and that key stays" copies
 reshare() { dta reshare "${E[@]}" --yes --last-plan kept/records/east-reshare-3.toml --remove ben --m 1 --share kept/new-shares/*-ann-*.share \
   --holder-key people/holders/ann.holder --passphrase-file kept/passphrase "$@"; }
 refuses() { ! reshare >refusal 2>&1 && grep -e --forget-earlier-backups refusal && dta reshare "${E[@]}" --cancel && pending [3,1]; }

@@ -37,7 +37,7 @@ is_content() {
     | $bad[], (.ok and $bad == [] and any(.findings[]; .topic == "backup" and .level == "ok"))' >"$work/doctor.log"
 }
 # shellcheck disable=SC2034
-OF_A_TRIAL='^disk: .* share a disk|^kept: no off-site copy is recorded'
+OF_A_TRIAL='^disk: .* share a disk|^kept: no off-site copy is recorded|^copy: the copy may be on a disk'
 
 mkdir -p /run/netns /run/systemd/nspawn
 for directory in /run/netns /run/systemd/nspawn; do mount -t tmpfs tmpfs "$directory"; done

@@ -41,7 +41,7 @@ all_is_well() {
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
     await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
     # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill or records an item in this story.
-    local excused="^backup: the recovery quorum's drill is overdue|^kept: no off-site copy is recorded"
+    local excused="^backup: the recovery quorum's drill is overdue|^kept: no off-site copy is recorded|^copy: the copy may be on a disk"
     [ "$name" != north ] || excused=$OF_A_TRIAL
     await is_content "$name" "$excused"
   done

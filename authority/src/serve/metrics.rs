@@ -62,7 +62,7 @@ impl AuthorityMetrics {
             issuer,
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
             link,
-            backups: BackupFolderMetrics::new(&config.state_dir),
+            backups: BackupFolderMetrics::new(config.backups.clone()),
             lacks_memory: memory.is_err(),
             file,
         }

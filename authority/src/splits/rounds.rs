@@ -7,8 +7,8 @@ use base::Hash;
 use mpin::MasterSecret;
 use operator_protocol::operator::malformed;
 use split::{
-    SplitAction, SplitAnswer, SplitOrder, SplitRecallReply, SplitRoundRequest, SupersededKey,
-    ThresholdShareRecord, UnsignedMemberAnswer,
+    SplitAction, SplitAnswer, SplitOrder, SplitRecallReply, SplitRoundRequest, SplitWaitReason,
+    SupersededKey, ThresholdShareRecord, UnsignedMemberAnswer,
 };
 use state::{CustomerId, NewMasterKey};
 use wire::Problem;
@@ -120,6 +120,12 @@ impl Controller {
             match self.decide_as_member(controller, customer, |pending, this| {
                 pending.answer(this, request)
             })? {
+                // The customer enrols devices under the new key after `ready`, and has the old keys wiped after `kept`.
+                SplitAction::Reply(
+                    UnsignedMemberAnswer::Ready(_) | UnsignedMemberAnswer::Kept(_),
+                ) if self.awaits_copy(&controller.state) => {
+                    return Ok(UnsignedMemberAnswer::Waiting(SplitWaitReason::Backup));
+                }
                 SplitAction::Reply(content) => return Ok(content),
                 SplitAction::Dealt(openings) => {
                     self.log_dealing(controller, call, order, openings)?

@@ -76,8 +76,8 @@ pub(crate) const DRILL_NEXT: &str = "have the new recovery quorum decrypt its fi
 
 /// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder
 /// gets its backup when the command ends.
-pub(crate) fn print_backup_reminder(why: &str) {
-    if cli_support::operator_client::modified_instance().is_some() {
+pub(crate) fn print_backup_reminder(socket: &OperatorSocketArgs, why: &str) {
+    if matches!(socket.instance(), Ok(Some(_))) {
         print_wrapped("note: ", why);
     } else {
         print_wrapped("Next: ", &format!("run `dta backup --out FILE` now; {why}"));

@@ -78,6 +78,16 @@ pub fn run_ceremony(command: CeremonyCommand) -> Result {
     }
 }
 
+impl CeremonyCommand {
+    /// The running D-TA whose manifest this command may change.
+    pub fn changed_dta(&self) -> Option<cli_support::operator_client::OperatorSocketArgs> {
+        match self {
+            Self::Reshare(args) => Some(args.socket.clone()),
+            _ => None,
+        }
+    }
+}
+
 pub fn run_holder(command: HolderCommand) -> Result {
     match command {
         HolderCommand::New(args) => holder::command::run_new(args),

@@ -390,7 +390,7 @@ impl JoinSplitArgs {
         let Some(consent) = &joined.consent else {
             return match joined.must_deal {
                 true => "The signing session for the holders has ended. Join the split again to open a new session.".to_owned(),
-                false => "Joined. Once the customer has its new configuration, run `dta backup`."
+                false => "Joined. Once this D-TA has its threshold share, run `dta backup`."
                     .to_owned(),
             };
         };
@@ -404,7 +404,7 @@ impl JoinSplitArgs {
             ),
             None => format!(
                 "Joined and signed. The threshold shares are distributed if all members have joined by {until}. \
-                 Once the customer has its new configuration, run `dta backup`."
+                 Once this D-TA has its threshold share, run `dta backup`."
             ),
         };
 

@@ -65,7 +65,7 @@ pub struct UnlockArgs {
     #[arg(long, hide = true)]
     confirmed: bool,
     #[command(flatten)]
-    pub(crate) socket: OperatorSocketArgs,
+    pub socket: OperatorSocketArgs,
     #[command(flatten)]
     wait: UnlockWaitArgs,
 }

@@ -119,6 +119,16 @@ pub struct SessionCloseArgs {
     socket: OperatorSocketArgs,
 }
 
+impl SessionCommand {
+    /// The D-TA that this command may unlock.
+    pub fn unlocked_dta(&self) -> Option<OperatorSocketArgs> {
+        match self {
+            Self::Submit(args) => Some(args.socket.clone()),
+            _ => None,
+        }
+    }
+}
+
 pub fn run_session(command: SessionCommand) -> Result {
     match command {
         SessionCommand::Open(args) => open(&args),

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
 /// The exit codes of `dta`, the same for every subcommand (0 is success).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[repr(u8)]
 pub enum ExitKind {
     /// The command failed for a reason that no other code covers.

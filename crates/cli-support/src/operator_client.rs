@@ -1,17 +1,15 @@
 //! The client's end of the operator socket: one request, one reply, then the connection closes.
 
-use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use base::sync::lock;
 use base::{Error, ExitKind, Result, release};
 use operator_protocol::operator::{
-    BackupNeed, MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply,
-    OperatorSocketRequest, StatusReport,
+    MAX_REPLY_LEN, ManifestChainReply, OperatorOp, OperatorSocketReply, OperatorSocketRequest,
+    StatusReport,
 };
 use quorum::{ManifestChain, SignedManifest};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -33,37 +31,17 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
 
-/// The sockets whose authorities have reported a version that this command works with.
-static SUPPORTED_AUTHORITIES: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-static MODIFIED_INSTANCE: Mutex<Option<ModifiedInstance>> = Mutex::new(None);
-static NEW_MANIFEST: Mutex<Option<Instance>> = Mutex::new(None);
-
-/// A D-TA whose backup folder may be outdated when this command ends.
-#[derive(Clone, Debug)]
-pub struct ModifiedInstance {
-    pub instance: Instance,
-    /// Whether the authority has confirmed a change. A change that got no answer may have been made too.
-    pub is_changed: bool,
-}
-
-/// The D-TA that this command has tried to change or to unlock, if that D-TA has a backup folder.
-pub fn modified_instance() -> Option<ModifiedInstance> {
-    lock(&MODIFIED_INSTANCE).clone()
-}
-
-/// The D-TA at which this command has committed a reshare or a change of HSMs, if that D-TA has a backup folder.
-pub fn instance_with_new_manifest() -> Option<Instance> {
-    lock(&NEW_MANIFEST).clone()
-}
-
 // How a command finds a running authority. A doc comment would become that command's help.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct OperatorSocketArgs {
     #[command(flatten)]
     pub instance: InstanceArgs,
     /// The authority's operator socket [default: $DTA_SOCKET].
     #[arg(long, value_name = "PATH", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     socket: Option<PathBuf>,
+    /// Set once the authority has reported a version that this command works with.
+    #[arg(skip)]
+    is_supported: OnceLock<()>,
 }
 
 impl OperatorSocketArgs {
@@ -71,6 +49,7 @@ impl OperatorSocketArgs {
         Self {
             instance: InstanceArgs::default(),
             socket: Some(socket),
+            is_supported: OnceLock::new(),
         }
     }
 
@@ -78,6 +57,7 @@ impl OperatorSocketArgs {
         Self {
             instance,
             socket: None,
+            is_supported: OnceLock::new(),
         }
     }
 
@@ -132,20 +112,20 @@ impl OperatorSocketArgs {
 
     /// Uses a short timeout, in case the authority is frozen.
     pub fn status(&self) -> Result<StatusReport> {
-        request(&self.path()?, OperatorOp::Status {}, STATUS_TIMEOUT)?
+        self.request(&self.path()?, OperatorOp::Status {}, STATUS_TIMEOUT)?
             .result
             .map_err(problem_error)
     }
 
     /// Like [`OperatorSocketArgs::call`], but returns the authority's refusal for the caller to inspect.
     pub fn try_call<T: DeserializeOwned>(&self, op: OperatorOp) -> Result<Result<T, Problem>> {
-        Ok(self.send(&self.path()?, op)?.result)
+        Ok(self.request(&self.path()?, op, TIMEOUT)?.result)
     }
 
     /// Like [`OperatorSocketArgs::call`], for an operation that changes which shares or HSMs are valid. If the authority exits
     /// before answering, `unsure` tells the operator how to check the outcome and what to keep until then.
     pub fn commit<T: DeserializeOwned>(&self, op: OperatorOp, unsure: String) -> Result<T> {
-        match self.send(&self.path()?, op) {
+        match self.request(&self.path()?, op, TIMEOUT) {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ (OperatorSocketError::Connect { .. } | OperatorSocketError::Outdated)) => {
                 Err(error.into())
@@ -158,43 +138,36 @@ impl OperatorSocketArgs {
         }
     }
 
-    /// Sends `op`, and notes for [`modified_instance`] what it may have done.
-    fn send<T: DeserializeOwned>(
+    /// Sends `op`, unless the authority is too old for this command. Only a status has the authority's version, so a command
+    /// asks for one before its first operation.
+    fn request<T: DeserializeOwned>(
         &self,
         path: &Path,
         op: OperatorOp,
+        timeout: Duration,
     ) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
-        let backup = op.rules().backup;
-        let reply = request(path, op, TIMEOUT);
+        #[derive(Deserialize)]
+        struct VersionOnly {
+            version: String,
+        }
 
-        let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
-        match backup {
-            BackupNeed::None => {}
-            BackupNeed::AfterUnlock => self.note_modified(false),
-            BackupNeed::AfterNewManifest if is_confirmed => self.note_new_manifest(),
-            BackupNeed::AfterChange | BackupNeed::AfterNewManifest => {
-                self.note_modified(is_confirmed)
+        let is_status = matches!(op, OperatorOp::Status {});
+        if is_status || self.is_supported.get().is_none() {
+            let status = exchange(path, OperatorOp::Status {}, timeout)?;
+            let Ok(VersionOnly { version }) = parse_reply(&status)?.result else {
+                return parse_reply(&status);
+            };
+            if !release::is_supported_peer(&version) {
+                return Err(OperatorSocketError::Outdated);
+            }
+
+            self.is_supported.get_or_init(|| ());
+            if is_status {
+                return parse_reply(&status);
             }
         }
-        reply
-    }
 
-    fn note_modified(&self, is_changed: bool) {
-        if let Ok(Some(instance)) = self.instance() {
-            let mut modified = lock(&MODIFIED_INSTANCE);
-            let modified = modified.get_or_insert(ModifiedInstance {
-                instance,
-                is_changed: false,
-            });
-            modified.is_changed |= is_changed;
-        }
-    }
-
-    /// Notes for [`instance_with_new_manifest`] that this command has committed a change, or completes the work of a
-    /// command that was killed after its commit.
-    pub fn note_new_manifest(&self) {
-        self.note_modified(true);
-        *lock(&NEW_MANIFEST) = modified_instance().map(|modified| modified.instance);
+        parse_reply(&exchange(path, op, timeout)?)
     }
 }
 
@@ -319,37 +292,6 @@ pub fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
         why: why.to_string(),
     };
     Error::new(ExitKind::Refused, refusal)
-}
-
-/// Sends `op`, unless the authority is too old for this command. Only a status has the authority's version, so a command
-/// asks for one before its first operation.
-fn request<T: DeserializeOwned>(
-    path: &Path,
-    op: OperatorOp,
-    timeout: Duration,
-) -> Result<OperatorSocketReply<T>, OperatorSocketError> {
-    #[derive(Deserialize)]
-    struct VersionOnly {
-        version: String,
-    }
-
-    let is_status = matches!(op, OperatorOp::Status {});
-    if is_status || !lock(&SUPPORTED_AUTHORITIES).contains(path) {
-        let status = exchange(path, OperatorOp::Status {}, timeout)?;
-        let Ok(VersionOnly { version }) = parse_reply(&status)?.result else {
-            return parse_reply(&status);
-        };
-        if !release::is_supported_peer(&version) {
-            return Err(OperatorSocketError::Outdated);
-        }
-
-        lock(&SUPPORTED_AUTHORITIES).insert(path.to_owned());
-        if is_status {
-            return parse_reply(&status);
-        }
-    }
-
-    parse_reply(&exchange(path, op, timeout)?)
 }
 
 fn parse_reply<T: DeserializeOwned>(

@@ -50,7 +50,8 @@ const OTHER_FILE_KEYS: [&str; 6] = ["_file", "_key", "_keys", "_share", "custome
 /// In a D-TA's directory: the further files there that the operator wants backed up, one name a line.
 pub(super) const ADDED_FILES: &str = "backup-files";
 /// The files of a D-TA whose formats have no place for a secret.
-const PLAIN_FILES: [&str; 7] = [
+const PLAIN_FILES: [&str; 8] = [
+    server_support::backup_stamps::COPY_SETTINGS_FILE,
     "hsm.toml",
     "authority.toml",
     "proxy.toml",

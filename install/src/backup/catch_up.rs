@@ -5,33 +5,37 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use base::Result;
-use base::error::{error_chain, failed};
+use base::error::{ErrorContext, error_chain, failed};
 use base::time::unix_seconds;
-use cli_support::operator_client::{ModifiedInstance, modified_instance};
+use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login::{EventFilter, LoginEvent};
 use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
+use operator_protocol::operator::{OperatorOp, StatusReport};
 use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
-use super::{BackupScope, BackupSet, add_set, find_instance_with_folder, off_site};
+use super::{
+    BackupScope, BackupSet, add_set, find_instance_with_folder, off_site, print_what_to_keep,
+};
 use crate::restore::is_restore_using_folder;
 
 /// In seconds. Each backup of a login service copies its whole database, so a busy help desk must not start one a minute.
 const MIN_RESTRICTION_BACKUP_AGE: u64 = 240;
 
-/// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
-pub(super) fn after_command() {
-    let Some(ModifiedInstance {
-        instance,
-        is_changed,
-    }) = modified_instance()
-    else {
+/// How long an operator without root waits for the timer's backup and its copy.
+const TIMER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// Backs a D-TA up after a command that may have changed or unlocked it. `is_changed` says that the authority has
+/// confirmed a change. The change stands, so a failure is only a warning, on standard error.
+pub fn back_up_change(socket: &OperatorSocketArgs, is_changed: bool) {
+    let Ok(Some(instance)) = socket.instance() else {
         return;
     };
 
@@ -48,7 +52,7 @@ pub(super) fn after_command() {
     }
 
     terminal_io::redirect_to_stderr();
-    if let Err(error) = back_up_change(&instance) {
+    if let Err(error) = back_up_and_start_copy(&instance) {
         print_wrapped(
             "warning: ",
             &format!("the last change is not backed up: {}", error_chain(&error)),
@@ -58,6 +62,94 @@ pub(super) fn after_command() {
             &format!("dta backup {}{}", instance.name, instance.root_flag()),
         );
     }
+}
+
+/// Backs up a reshare or a change of HSMs, and says what a restore needs from now on.
+pub fn back_up_new_manifest(socket: &OperatorSocketArgs) {
+    back_up_change(socket, true);
+    if let Ok(Some(instance)) = socket.instance() {
+        terminal_io::redirect_to_stderr();
+        print_what_to_keep(&instance, InstanceKind::Dta);
+    }
+}
+
+/// Runs a step of a reshare or of a change of HSMs, and backs up what it commits, even if it then fails.
+pub fn with_manifest_backup(
+    socket: Option<OperatorSocketArgs>,
+    step: impl FnOnce() -> Result,
+) -> Result {
+    let Some(socket) = socket.filter(|it| matches!(it.instance(), Ok(Some(_)))) else {
+        return step();
+    };
+    let state_digest = || socket.status().ok()?.fingerprint;
+
+    let before = state_digest();
+    let outcome = step();
+    if state_digest().is_some_and(|after| Some(after) != before) {
+        back_up_new_manifest(&socket);
+    }
+    outcome
+}
+
+/// Backs up a new master key or threshold share, and fails unless the configured copy then has it. No earlier backup
+/// has that key, so devices that enrolled under it would be lost with this machine. `way_on` is the command that
+/// finishes the caller's work after a failure.
+pub fn back_up_new_key(socket: &OperatorSocketArgs, way_on: &str) -> Result {
+    let Some(instance) = socket.instance()?.filter(off_site::is_configured) else {
+        back_up_change(socket, true);
+        return Ok(());
+    };
+
+    terminal_io::redirect_to_stderr();
+    let copied = match FolderAccess::of(&instance) {
+        FolderAccess::Allowed if geteuid().is_root() || !instance.has_systemd() => {
+            copy_present_state(&instance)
+        }
+        FolderAccess::ByTimer(_) => await_copy(socket, TIMER_TIMEOUT),
+        _ => await_copy(socket, Duration::ZERO),
+    };
+
+    copied.map_err(|error| {
+        let remedy = format!(
+            "{}. Once `dta backup {}{}` has succeeded, {way_on}",
+            error.remedy().unwrap_or("fix the cause"),
+            instance.name,
+            instance.root_flag()
+        );
+        error
+            .context(
+                "the new key exists, but only on this machine, so the customer must not use it yet",
+            )
+            .remedy_is(remedy)
+    })
+}
+
+fn copy_present_state(instance: &Instance) -> Result {
+    let kind = InstanceKind::Dta;
+    let live = LiveStateSummary::query(instance, kind);
+    let folder = instance.backup_folder(kind);
+    if live.freshness(BackupStampFile::LastOffsiteCopy, &folder) == BackupFreshness::Current {
+        return Ok(());
+    }
+
+    let backup = add_set(instance, kind, BackupScope::Incremental)?;
+    off_site::copy_now(instance, kind, &backup.set).context("its off-site copy failed")
+}
+
+/// The caller may not read the backup folder, so it asks the authority.
+fn await_copy(socket: &OperatorSocketArgs, timeout: Duration) -> Result {
+    let began = Instant::now();
+    let mut note = Some("waiting up to 5 minutes for the off-site backup.");
+    while let Err(problem) = socket.try_call::<StatusReport>(OperatorOp::CopyCheck {})? {
+        if began.elapsed() >= timeout {
+            return Err(problem_error(problem));
+        }
+        if let Some(note) = note.take() {
+            print_wrapped("note: ", note);
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
 }
 
 /// Whether a command may add to a D-TA's backup folder.
@@ -87,7 +179,7 @@ impl FolderAccess {
     }
 }
 
-fn back_up_change(instance: &Instance) -> Result {
+fn back_up_and_start_copy(instance: &Instance) -> Result {
     match FolderAccess::of(instance) {
         FolderAccess::Allowed => {}
         FolderAccess::ByTimer(timer) => {

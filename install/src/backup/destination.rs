@@ -2,7 +2,6 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use base::error::{conflict, refused};
 use base::files::low_level;
@@ -10,24 +9,19 @@ use base::paths::shell_quote;
 use base::time::unix_seconds;
 use base::{Error, Result};
 use cli_support::instance_files::entries;
-use cli_support::terminal_io::print_diagnostic;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_USER};
-use rustix::fs::{major, statfs};
 use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN};
 
 use super::backup_set::file_timestamp;
 use super::increment::Increment;
 use super::mirror::{Mirror, damaged_error, hash_from_disk, read_error};
-use super::off_site::{FolderVersion, is_rolled_back, lock, stamped_name};
-use super::watchdog::{Progress, STALL_TIMEOUT, watch};
+use super::mount::ensure_not_in_memory;
+use super::off_site::{FolderVersion, is_rolled_back, stamped_name};
+use super::watchdog::Progress;
 use super::{BackupScope, BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name, origin_in, real_path};
 
 /// In the destination: the files that a copy has overwritten or removed, by time.
 const REPLACED_DIR: &str = "replaced";
-/// The `statfs` types of tmpfs, ramfs and hugetlbfs.
-const IN_MEMORY: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
-/// The `statfs` types of Btrfs, ZFS and overlayfs, whose files name no block device.
-const LOCAL_WITHOUT_DEVICE: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
 /// A directory on another machine's disk, and the instance that is copied there.
 #[derive(Clone, Debug)]
@@ -56,9 +50,8 @@ impl Destination {
         }
     }
 
-    /// Refuses a destination to which no program should copy. Returns whether it is another disk of this machine, and
-    /// warns of that.
-    pub(super) fn check(&self, progress: &Progress) -> Result<bool> {
+    /// Refuses a destination to which no program should copy.
+    pub(super) fn check(&self, progress: &Progress) -> Result {
         let copy = self.copy_path();
         self.ensure_another_disk(&copy)?;
         self.ensure_replaceable(&copy, progress)?;
@@ -68,87 +61,67 @@ impl Destination {
             self.ensure_replaceable(&self.directory, progress)?;
         }
 
-        let is_local_disk = check_medium(&copy)?;
-        if is_local_disk {
-            let warning = format!(
-                "{} is a disk of this machine, which is not off-site. Whatever destroys the machine can destroy \
-                 the copy too, unless you move or copy that disk off-site.",
-                self.directory.display()
-            );
-            print_diagnostic("warning: ", &warning);
-        }
-        Ok(is_local_disk)
+        ensure_not_in_memory(&copy)
     }
 
     /// Like [`Self::check`], before a program copies. A directory that has had a copy and is empty has lost its mount.
-    pub(super) fn check_for_program(&self) -> Result<bool> {
-        let this = self.clone();
-        watch(&self.directory, STALL_TIMEOUT, move |progress| {
-            let is_local_disk = this.check(progress)?;
+    pub(super) fn check_for_program(&self, progress: &Progress) -> Result {
+        self.check(progress)?;
 
-            let has_copied = BackupStampFile::LastOffsiteCopy
-                .path(&this.folder())
-                .exists();
-            if has_copied && !this.is_mount_point() && entries(&this.directory)?.is_empty() {
-                let what = format!("{} is empty", this.directory.display());
-                return Err(refused(what).remedy_is(format!(
-                    "mount its disk, and copy again. If the disk is new, let {OFFSITE_BACKUP_USER} create {}",
-                    this.copy_path().display()
-                )));
-            }
-            Ok(is_local_disk)
-        })
+        let has_copied = BackupStampFile::LastOffsiteCopy
+            .path(&self.folder())
+            .exists();
+        if has_copied && !self.is_mount_point() && entries(&self.directory)?.is_empty() {
+            let what = format!("{} is empty", self.directory.display());
+            return Err(refused(what).remedy_is(format!(
+                "mount its disk, and copy again. If the disk is new, let {OFFSITE_BACKUP_USER} create {}",
+                self.copy_path().display()
+            )));
+        }
+        Ok(())
     }
 
     /// Copies the folder, and reads it back. Returns the stamp that records the copy.
-    pub(super) fn copy(&self, scope: BackupScope) -> Result<Option<BackupStamp>> {
-        // Two copies would share the staging directory. The folder's own lock would keep backups out.
-        let _lock = lock(&self.instance.config_dir())?;
-        self.access(STALL_TIMEOUT, move |this, mirror| {
-            let copied = this.copy_until_consistent(mirror, scope);
-            copied.map_err(|error| this.with_default_remedy(error))
-        })
+    pub(super) fn copy(
+        &self,
+        scope: BackupScope,
+        progress: &Progress,
+    ) -> Result<Option<BackupStamp>> {
+        self.access(progress, |mirror| self.copy_until_consistent(mirror, scope))
     }
 
     /// Fails unless the destination has every file of the folder.
-    pub(super) fn read_back_folder(&self) -> Result {
-        self.access(STALL_TIMEOUT, |this, mirror| {
-            let verified = mirror.verify();
-            verified.map_err(|error| this.with_default_remedy(error))
-        })
+    pub(super) fn read_back_folder(&self, progress: &Progress) -> Result {
+        self.access(progress, |mirror| mirror.verify())
     }
 
     /// Fails unless the destination has the backup that `stamp` names.
-    pub(super) fn read_back(&self, stamp: Option<BackupStamp>, timeout: Duration) -> Result {
-        self.access(timeout, move |this, mirror| {
-            let verified = ensure_has_backup(mirror.copy, stamp.as_ref(), mirror.progress);
-            verified.map_err(|error| this.with_default_remedy(error))
+    pub(super) fn read_back(&self, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
+        self.access(progress, |mirror| {
+            ensure_has_backup(mirror.copy, stamp, progress)
         })
     }
 
     /// Checks that the disk is mounted and the copy is this instance's, and then runs `work` as the user who copies.
-    fn access<T: Send + 'static>(
+    fn access<T: Send>(
         &self,
-        timeout: Duration,
-        work: impl FnOnce(&Self, &Mirror) -> Result<T> + Send + 'static,
+        progress: &Progress,
+        work: impl FnOnce(&Mirror) -> Result<T> + Send,
     ) -> Result<T> {
-        let this = self.clone();
-        watch(&self.directory, timeout, move |progress| {
-            this.instance.run_as_user(OFFSITE_BACKUP_USER, || {
-                let copy = this.copy_path();
-                this.ensure_another_disk(&copy)?;
-                this.ensure_mounted(&copy)?;
-                this.ensure_replaceable(&copy, progress)?;
-                check_medium(&copy)?;
+        self.instance.run_as_user(OFFSITE_BACKUP_USER, || {
+            let copy = self.copy_path();
+            self.ensure_another_disk(&copy)?;
+            self.ensure_mounted(&copy)?;
+            self.ensure_replaceable(&copy, progress)?;
+            ensure_not_in_memory(&copy)?;
 
-                let mirror = Mirror {
-                    folder: &this.folder(),
-                    copy: &copy,
-                    progress,
-                    increment: None,
-                };
-                work(&this, &mirror)
-            })
+            let mirror = Mirror {
+                folder: &self.folder(),
+                copy: &copy,
+                progress,
+                increment: None,
+            };
+            work(&mirror).map_err(|error| self.with_default_remedy(error))
         })
     }
 
@@ -398,25 +371,6 @@ fn device(path: &Path) -> Option<u64> {
     Some(nearest_directory(path).metadata().ok()?.dev())
 }
 
-/// Refuses a file system in memory. Returns whether `copy` is on a disk of this machine.
-fn check_medium(copy: &Path) -> Result<bool> {
-    let directory = nearest_directory(copy);
-    let file_system = statfs(&directory).map_err(|error| read_error(&directory)(error.into()))?;
-
-    // The type of this field depends on the processor. Every magic number has 32 bits.
-    let magic = i128::from(file_system.f_type) as u32;
-    if IN_MEMORY.contains(&magic) {
-        let what = format!(
-            "{} is in this machine's memory, so a restart would erase the copy",
-            copy.display()
-        );
-        return Err(refused(what).remedy_is("mount another machine's disk there, and copy again"));
-    }
-
-    // A network or FUSE file system has no block device, and counts as remote. An iSCSI volume counts as local.
-    Ok(device(copy).is_some_and(|it| major(it) != 0) || LOCAL_WITHOUT_DEVICE.contains(&magic))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -426,9 +380,7 @@ mod tests {
 
     fn replaceable(instance: &Instance, kind: InstanceKind, copy: &Path) -> Result {
         let destination = Destination::new(instance, kind, copy);
-        watch(copy, STALL_TIMEOUT, move |progress| {
-            destination.ensure_replaceable(&destination.directory, progress)
-        })
+        destination.ensure_replaceable(copy, &Progress::to_parent())
     }
 
     fn copy_of(folder: &Path, copy: PathBuf) -> PathBuf {
@@ -441,14 +393,6 @@ mod tests {
                 .success()
         );
         copy
-    }
-
-    #[test]
-    fn a_destination_in_memory_is_refused() {
-        assert_refused(
-            check_medium(Path::new("/dev/shm/east")),
-            "is in this machine's memory",
-        );
     }
 
     #[test]
@@ -507,10 +451,7 @@ mod tests {
     #[test]
     fn a_directory_without_a_backup_does_not_pass_for_one() {
         let machine = TestMachine::new();
-        let directory = machine.root.clone();
-        let checked = watch(&machine.root, STALL_TIMEOUT, move |progress| {
-            ensure_has_backup(&directory, None, progress)
-        });
+        let checked = ensure_has_backup(&machine.root, None, &Progress::to_parent());
         assert_refused(checked, "contains no backup");
     }
 
@@ -520,7 +461,8 @@ mod tests {
         dta.back_up();
         let copy_to = |directory: &Path| {
             std::fs::create_dir_all(directory.join("east")).unwrap();
-            Destination::new(&dta.instance, InstanceKind::Dta, directory).copy(BackupScope::Full)
+            Destination::new(&dta.instance, InstanceKind::Dta, directory)
+                .copy(BackupScope::Full, &Progress::to_parent())
         };
         assert_refused(
             copy_to(&dta.machine.path("mnt")),

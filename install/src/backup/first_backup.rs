@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use base::Result;
-use base::error::failed;
-use base::files::low_level;
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
+use cli_support::{Instance, InstanceKind};
 use server_support::backup_stamps::BackupStampFile;
 
-use super::copy_program;
+use super::freshness::{BackupFreshness, LiveStateSummary};
+use super::{copy_target, off_site};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyToArgs {
@@ -23,22 +22,16 @@ impl CopyToArgs {
         let Some(directory) = &self.copy_to else {
             return Ok(false);
         };
-        if copy_program::names(instance, kind, directory)? {
+        if copy_target::is_directory(instance, directory)? {
             return Ok(false);
         }
 
-        let is_new = !instance.etc(OFFSITE_BACKUP_COMMAND).exists();
-        copy_program::install(instance, kind, directory)?;
-        if is_new {
-            // The record is of another destination, and would keep the set-up from making its copy.
-            let record = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
-            low_level::remove_if_exists(&record).map_err(failed)?;
-        }
+        copy_target::set_directory(instance, kind, directory)?;
         Ok(true)
     }
 }
 
-/// The backup at the end of a set-up, if the instance `has_changed`, has no backup, or has an off-site copy that lacks
+/// The backup at the end of a set-up, if the instance `has_changed`, or if its folder or its copy lacks
 /// its keys or holders. Returns whether it has made one. It fails if the copy does, so that no set-up ends as if its
 /// backups left the machine.
 pub(crate) fn back_up_new_instance(
@@ -47,13 +40,15 @@ pub(crate) fn back_up_new_instance(
     has_changed: bool,
 ) -> Result<bool> {
     let folder = instance.backup_folder(kind);
-    let lacks_backup = BackupStampFile::LastBackup.age(&folder).is_none();
+    let live = LiveStateSummary::query(instance, kind);
+    let lacks_backup = BackupStampFile::LastBackup.age(&folder).is_none()
+        || live.freshness(BackupStampFile::LastBackup, &folder) == BackupFreshness::Outdated;
     let [backed_up, copied] = [
         BackupStampFile::LastBackup,
         BackupStampFile::LastOffsiteCopy,
     ]
     .map(|file| file.read(&folder).map(|stamp| stamp.fingerprint));
-    let lacks_copy = instance.etc(OFFSITE_BACKUP_COMMAND).exists() && copied != backed_up;
+    let lacks_copy = off_site::is_configured(instance) && copied != backed_up;
 
     let is_due = has_changed || lacks_backup || lacks_copy;
     if is_due {

@@ -57,8 +57,12 @@ impl LiveStateSummary {
     }
 
     pub(crate) fn freshness(&self, stamp: BackupStampFile, folder: &Path) -> BackupFreshness {
-        match stamp.read(folder).zip(self.state_digest) {
-            Some((stamped, live)) if stamped.fingerprint == live => BackupFreshness::Current,
+        self.compare(stamp.read(folder).map(|stamped| stamped.fingerprint))
+    }
+
+    pub(crate) fn compare(&self, state_digest: Option<Hash>) -> BackupFreshness {
+        match state_digest.zip(self.state_digest) {
+            Some((stamped, live)) if stamped == live => BackupFreshness::Current,
             Some(_) => BackupFreshness::Outdated,
             None => BackupFreshness::Unknown,
         }

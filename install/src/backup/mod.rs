@@ -8,6 +8,7 @@ mod capture;
 mod catch_up;
 mod configuration;
 mod copy_program;
+mod copy_target;
 mod destination;
 mod first_backup;
 mod for_copiers;
@@ -15,7 +16,8 @@ pub(crate) mod freshness;
 mod increment;
 mod log_copy;
 mod mirror;
-mod mount;
+pub(crate) mod mount;
+mod mount_task;
 pub(crate) mod off_site;
 pub(crate) mod recovery_key;
 pub(crate) mod restore_prerequisites;
@@ -31,7 +33,7 @@ use base::files::{self, FileVisibility, low_level};
 use base::text::MAX_FILE_LEN;
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
-use cli_support::operator_client::{OperatorSocketArgs, instance_with_new_manifest};
+use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
@@ -47,11 +49,12 @@ use zeroize::Zeroizing;
 pub(crate) use self::backup_set::BackupSet;
 use self::capture::ADDED_FILES;
 pub(crate) use self::capture::{file_name, real_path};
-pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
+pub use self::catch_up::{
+    back_up_change, back_up_new_key, back_up_new_manifest, catch_up, with_manifest_backup,
+};
 pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
-pub(crate) use self::copy_program::program_flaw;
 pub(crate) use self::first_backup::{CopyToArgs, back_up_new_instance};
 use self::for_copiers::{ReplacedFileTimes, grant_copiers_read};
 use self::freshness::{BackupFreshness, LiveStateSummary};
@@ -102,7 +105,7 @@ pub fn run_backup(
         }
         recovery_key::configure(&instance, file)?;
     }
-    let copy = copy_to.map(|directory| copy_program::install(&instance, kind, directory));
+    let copy = copy_to.map(|directory| copy_target::set_directory(&instance, kind, directory));
     let copy = copy.transpose()?;
 
     let BackupOutcome { set, left_out } = create(&instance, kind)?;
@@ -141,21 +144,6 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Re
     Ok(())
 }
 
-/// Backs up what a command has changed, and says what to keep after a ceremony. It writes only to standard error.
-///
-/// Only the first call acts, so a command that has a step after its backup may call this itself.
-pub fn after_command() {
-    static FIRST_CALL: std::sync::Once = std::sync::Once::new();
-    FIRST_CALL.call_once(|| {
-        catch_up::after_command();
-
-        if let Some(instance) = instance_with_new_manifest() {
-            cli_support::terminal_io::redirect_to_stderr();
-            print_what_to_keep(&instance, InstanceKind::Dta);
-        }
-    });
-}
-
 /// The folder's copy of the log. A kill can leave it under its second name, until the next backup.
 pub(crate) fn log_copy_path(folder: &Path) -> PathBuf {
     let log = folder.join(LOG_DIR);
@@ -181,7 +169,7 @@ pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
 }
 
 /// How much of a D-TA's log a backup or its copy verifies. The state and the configuration are always whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 enum BackupScope {
     /// The whole current journal, and the shards that the folder lacks.
     Full,
@@ -196,7 +184,7 @@ pub(crate) struct BackupOutcome {
     left_out: Vec<PathBuf>,
 }
 
-/// Adds a backup to the folder. If the instance has a `copy-backup` program, it then fails unless that backup is
+/// Adds a backup to the folder. If a copy is configured, it then fails unless that backup is
 /// copied off-site and recorded. Under systemd, a caller other than root leaves the copy to the package's unit.
 pub(crate) fn create(instance: &Instance, kind: InstanceKind) -> Result<BackupOutcome> {
     let outcome = add_set(instance, kind, BackupScope::Full)?;
@@ -404,6 +392,8 @@ fn write_stamp(set: &BackupSet, state_digest: Hash, base: Option<&str>) -> Resul
         sha256: set.hashes()?,
         base: base.map(str::to_owned),
         incremental: false,
+        local: false,
+        off_site: None,
     };
 
     let stamp = BackupStampFile::LastBackup.path(low_level::parent_directory(&state));

@@ -1,54 +1,71 @@
-//! The mount that holds an off-site destination: how to let the copy's user write there, and whether a reboot keeps it.
+//! The machine's mounts, and the one that holds a destination: whether it is another machine's, how to let the copy's
+//! user write there, and whether a reboot keeps it.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use base::Result;
+use base::error::refused;
 use base::paths::shell_quote;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, OFFSITE_BACKUP_USER};
-use serde::Deserialize;
 
+use super::mirror::read_error;
 use crate::systemd_units;
 
+pub(crate) const MOUNT_TABLE: &str = "/proc/self/mounts";
 const SSHFS: &str = "fuse.sshfs";
+/// The file systems on which a file that is synced has left this machine. Any other may be a disk or a write cache.
+const REMOTE: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", SSHFS];
+const IN_MEMORY: [&str; 4] = ["tmpfs", "devtmpfs", "ramfs", "hugetlbfs"];
 
 /// A line of the kernel's table of mounts, or of an fstab.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct Mount {
-    target: PathBuf,
-    source: Option<String>,
+pub(crate) struct Mount {
+    source: String,
+    pub(crate) target: PathBuf,
     fstype: String,
-    options: Option<String>,
+    options: String,
 }
 
-#[derive(Deserialize)]
-struct MountTable {
-    filesystems: Vec<Mount>,
-}
-
-/// Lists the kernel's mounts, or those of a file. No mount is touched, so a frozen one does no harm.
-fn list(file: Option<&Path>) -> Vec<Mount> {
-    let mut findmnt = Command::new("findmnt");
-    findmnt.args([
-        "--json",
-        "--list",
-        "--output",
-        "TARGET,SOURCE,FSTYPE,OPTIONS",
-    ]);
-    if let Some(file) = file {
-        findmnt.arg("--fstab").arg("--tab-file").arg(file);
+impl Mount {
+    /// Reads [`MOUNT_TABLE`] or an fstab. No mount is touched, so a frozen one does no harm.
+    pub(crate) fn list(table: &Path) -> Result<Vec<Self>> {
+        let bytes = std::fs::read(table).map_err(read_error(table))?;
+        let text = String::from_utf8_lossy(&bytes);
+        Ok(text.lines().filter_map(Self::parse).collect())
     }
 
-    let json = findmnt.output().map(|it| it.stdout).unwrap_or_default();
-    serde_json::from_slice(&json).map_or_else(|_| Vec::new(), |table: MountTable| table.filesystems)
+    fn parse(line: &str) -> Option<Self> {
+        // The backslash comes last, so that its replacement begins no further escape.
+        let mut fields = line.split_ascii_whitespace().map(|field| {
+            let field = field.replace("\\040", " ").replace("\\011", "\t");
+            field.replace("\\012", "\n").replace("\\134", "\\")
+        });
+        Some(Self {
+            source: fields.next().filter(|first| !first.starts_with('#'))?,
+            target: fields.next()?.into(),
+            fstype: fields.next()?,
+            options: fields.next().unwrap_or_default(),
+        })
+    }
+
+    fn has_option(&self, option: &str) -> bool {
+        self.options.split(',').any(|it| it == option)
+    }
 }
 
 /// The mounts on the way to a directory. The last one holds it.
 pub(super) struct MountChain(Vec<Mount>);
 
 impl MountChain {
-    pub(super) fn to(directory: &Path) -> Self {
-        Self::among(list(None), directory)
+    /// The directory need not exist yet.
+    pub(super) fn to(directory: &Path) -> Result<Self> {
+        let directory = std::path::absolute(directory).map_err(read_error(directory))?;
+        let real = directory.ancestors().find_map(|ancestor| {
+            let below = directory.strip_prefix(ancestor).ok()?;
+            Some(ancestor.canonicalize().ok()?.join(below))
+        });
+        let mounts = Mount::list(Path::new(MOUNT_TABLE))?;
+        Ok(Self::among(mounts, &real.unwrap_or(directory)))
     }
 
     fn among(mut mounts: Vec<Mount>, directory: &Path) -> Self {
@@ -56,6 +73,14 @@ impl MountChain {
         // The sort is stable, so of two mounts at one place the later stays on top.
         mounts.sort_by_key(|mount| mount.target.components().count());
         Self(mounts)
+    }
+
+    fn is_one_of(&self, fstypes: &[&str]) -> bool {
+        (self.0.last()).is_some_and(|mount| fstypes.contains(&mount.fstype.as_str()))
+    }
+
+    pub(super) fn is_remote(&self) -> bool {
+        self.is_one_of(&REMOTE)
     }
 
     /// How to let the copy's user, who has these ids, write to `directory`. `None` if `chown` does that.
@@ -71,8 +96,7 @@ impl MountChain {
         let again = format!("run `umount {target}`, and mount it again as root with the options");
         match mount.fstype.as_str() {
             "nfs" | "nfs4" => {
-                let source = mount.source.as_deref()?;
-                let (server, export) = source.split_once(":/")?;
+                let (server, export) = mount.source.split_once(":/")?;
                 let below = directory.strip_prefix(&mount.target).ok()?;
                 let remote =
                     PathBuf::from_iter(Path::new("/").join(export).join(below).components());
@@ -111,58 +135,39 @@ impl MountChain {
     }
 
     /// A warning if nothing below `root` mounts the destination at boot.
-    pub(super) fn reboot_warning(&self, root: &Path, ids: (u32, u32)) -> Option<String> {
+    pub(super) fn reboot_warning(&self, root: &Path) -> Option<String> {
         let mount = self.0.last()?;
-        // An automounter and ZFS keep their own tables. Without an fstab, something else prepares this machine's mounts.
-        let fstab = root.join("etc/fstab");
+        // An automounter and ZFS keep their own tables.
         let has_own_table = mount.fstype == "zfs" || self.0.iter().any(|it| it.fstype == "autofs");
-        if has_own_table || !fstab.exists() || has_enabled_unit(root, &mount.target) {
+        if has_own_table || has_enabled_unit(root, &mount.target) {
             return None;
         }
 
-        let listed = list(Some(&fstab));
-        let listed = listed
-            .iter()
-            .find(|it| super::real_path(&it.target) == mount.target);
-        let remedy = match listed {
-            Some(line) if !line.has_option("noauto") || line.has_option("x-systemd.automount") => {
-                return None;
-            }
-            Some(_) => format!("Remove `noauto` from its line in {}.", fstab.display()),
-            None => format!(
-                "Add a line like this to {}:\n{}",
-                fstab.display(),
-                mount.fstab_line(ids)
-            ),
-        };
-        Some(format!(
-            "{} would not be mounted after a reboot, and the copies would stop. {remedy}",
-            mount.target.display()
-        ))
+        // Without an fstab, something else prepares this machine's mounts.
+        let fstab = root.join("etc/fstab");
+        let is_listed = Mount::list(&fstab).ok()?.iter().any(|line| {
+            (!line.has_option("noauto") || line.has_option("x-systemd.automount"))
+                && super::real_path(&line.target) == mount.target
+        });
+        (!is_listed).then(|| {
+            format!(
+                "{} would not be mounted after a reboot, and the copies would stop. List it in {}, without `noauto`.",
+                mount.target.display(),
+                fstab.display()
+            )
+        })
     }
 }
 
-impl Mount {
-    fn has_option(&self, option: &str) -> bool {
-        let options = self.options.as_deref().unwrap_or_default();
-        options.split(',').any(|it| it == option)
+pub(super) fn ensure_not_in_memory(copy: &Path) -> Result {
+    if !MountChain::to(copy)?.is_one_of(&IN_MEMORY) {
+        return Ok(());
     }
-
-    fn fstab_line(&self, ids: (u32, u32)) -> String {
-        let options = match self.fstype.as_str() {
-            // The sshfs of Debian 12 refuses `nofail`.
-            SSHFS => format!("_netdev,reconnect,{}", fuse_options(ids)),
-            "nfs" | "nfs4" | "cifs" | "smb3" => "_netdev,nofail".to_owned(),
-            _ => "nofail".to_owned(),
-        };
-        let source = self
-            .source
-            .as_deref()
-            .unwrap_or("SOURCE")
-            .replace(' ', "\\040");
-        let target = self.target.to_string_lossy().replace(' ', "\\040");
-        format!("{source} {target} {} {options}", self.fstype)
-    }
+    let what = format!(
+        "{} is in this machine's memory, so a restart would erase the copy",
+        copy.display()
+    );
+    Err(refused(what).remedy_is("mount another machine's disk there, and copy again"))
 }
 
 /// FUSE admits only the user who has mounted it. These options admit the copy's user and root, and nobody else to the copies.
@@ -188,7 +193,7 @@ fn has_enabled_unit(root: &Path, target: &Path) -> bool {
 }
 
 /// The ids of the user who copies.
-pub(super) fn copier_ids(instance: &Instance) -> base::Result<(u32, u32)> {
+pub(super) fn copier_ids(instance: &Instance) -> Result<(u32, u32)> {
     let caller = (
         rustix::process::geteuid().as_raw(),
         rustix::process::getegid().as_raw(),
@@ -211,7 +216,7 @@ mod tests {
             "mounts",
             format!("{table}\n/dev/vda / ext4 rw\n/dev/vdb /mnt/back ext4 ro\n"),
         );
-        MountChain::among(list(Some(&file)), Path::new("/mnt/backups/dta"))
+        MountChain::among(Mount::list(&file).unwrap(), Path::new("/mnt/backups/dta"))
     }
 
     #[test]
@@ -247,6 +252,22 @@ mod tests {
     }
 
     #[test]
+    fn only_nfs_smb_and_sshfs_are_another_machines() {
+        let is_remote = |fstype| chain(&format!("a\\040b /mnt/backups {fstype} rw")).is_remote();
+        assert!(["nfs4", "cifs", SSHFS].into_iter().all(is_remote));
+        assert!(!["ext4", "fuse", "fuse.rclone"].into_iter().any(is_remote));
+
+        let covered = format!("{SSHFS_LINE}\n/dev/vdc /mnt/backups/dta ext4 rw");
+        assert!(!chain(&covered).is_remote());
+    }
+
+    #[test]
+    fn a_destination_in_memory_is_refused() {
+        let checked = ensure_not_in_memory(Path::new("/dev/shm/east"));
+        crate::testing::assert_refused(checked, "is in this machine's memory");
+    }
+
+    #[test]
     fn an_sshfs_that_checks_no_permissions_gets_a_warning() {
         let warning = |options| chain(&format!("{SSHFS_LINE},{options}")).exposure_warning(IDS);
         assert!(
@@ -262,18 +283,18 @@ mod tests {
         let machine = TestMachine::new();
         let warning = |mounts: &str, fstab: &str| {
             machine.write("etc/fstab", fstab);
-            chain(mounts).reboot_warning(&machine.root, IDS)
+            chain(mounts).reboot_warning(&machine.root)
         };
 
         let missing = warning(SSHFS_LINE, &format!("# {SSHFS_LINE}\n")).unwrap();
         assert!(missing.starts_with("/mnt/backups would not be mounted after a reboot"));
-        assert_eq!(warning(SSHFS_LINE, missing.lines().last().unwrap()), None);
+        assert_eq!(warning(SSHFS_LINE, SSHFS_LINE), None);
 
         let manual = format!("{SSHFS_LINE},noauto");
         assert!(
             warning(SSHFS_LINE, &manual)
                 .unwrap()
-                .contains("Remove `noauto`")
+                .contains("without `noauto`")
         );
         assert_eq!(
             warning(SSHFS_LINE, &format!("{manual},x-systemd.automount")),

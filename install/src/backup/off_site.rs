@@ -1,23 +1,24 @@
 //! The off-site copy of the backup folder: who makes it, and the stamp `last-copy` that records it.
-//!
-//! The authority destroys a seal key on the word of that stamp, so only [`record`] writes it.
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::Result;
-use base::error::{failed, refused, usage};
+use base::error::{ErrorContext, failed, refused, usage};
 use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
-use cli_support::{Instance, InstanceArgs, InstanceKind, OFFSITE_BACKUP_COMMAND, output};
+use cli_support::terminal_io::print_diagnostic;
+use cli_support::{Instance, InstanceArgs, InstanceKind, output};
 use rustix::process::geteuid;
-use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN};
+use server_support::backup_stamps::{
+    BackupStamp, BackupStampFile, MAX_STAMP_LEN, is_copy_configured,
+};
 
 use super::capture::file_name;
-use super::copy_program::CopyProgram;
-use super::destination::Destination;
+use super::copy_target::{CopyTarget, convert_released_program};
 use super::mirror::read_error;
+use super::mount_task::MountTask;
 use super::watchdog::{Progress, STALL_TIMEOUT};
 use super::{BackupScope, BackupSet, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
@@ -26,8 +27,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Record that the backup folder has just been copied off this machine.
 ///
-/// `dta backup` records its own copies. Run this command if you copy the folder in another way. If the destination was
-/// set with `dta backup --copy-to`, the command first reads the copy back from there.
+/// `dta backup` records a copy to NFS, SMB or sshfs, and one by your own program. Run this command when a copy to any
+/// other destination has left the machine, or if you copy the folder in another way.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta backup copied east\n  dta backup copied east --kept pin",
@@ -54,7 +55,7 @@ pub struct BackupCopiedArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta backup copy-folder --instance east")]
 pub struct CopyFolderArgs {
-    /// Copy to this directory, instead of as the instance's `copy-backup` program says.
+    /// Copy to this directory, instead of to the configured destination.
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
     /// Write the stamp of the copied backup to this file, for `dta backup copied --began-with`.
@@ -68,7 +69,15 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
 
     if let Some(destination) = &args.check {
-        let is_local_disk = Destination::new(&instance, kind, destination).check_for_program()?;
+        let is_local_disk: bool =
+            MountTask::Check.run(&instance, kind, destination, STALL_TIMEOUT)?;
+        if is_local_disk {
+            let warning = format!(
+                "{} is not on NFS, SMB or sshfs, so whatever destroys this machine may destroy the copy too.",
+                destination.display()
+            );
+            print_diagnostic("warning: ", &warning);
+        }
         output::print(
             &serde_json::json!({ "checked": destination.to_string_lossy(), "local_disk": is_local_disk }),
             |_| {},
@@ -86,17 +95,19 @@ pub fn run_copied(args: &BackupCopiedArgs) -> Result {
 }
 
 pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
+    if let Some(served) = MountTask::serve() {
+        return served;
+    }
+
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
     let stamp = match &args.to {
-        // The caller may be a `copy-backup` program, whose own caller has locked it. That caller sees only the exit
-        // code, and records a full copy.
-        Some(directory) => Destination::new(&instance, kind, directory).copy(BackupScope::Full)?,
+        // The caller may be a `copy-backup` program, whose own caller sees only the exit code, and records a full copy.
+        Some(to) => CopyTarget::Directory(to.clone()).copy(&instance, kind, BackupScope::Full)?,
         None => {
-            let program = CopyProgram::read(&instance, kind)?.ok_or_else(|| {
+            let target = CopyTarget::read(&instance)?.ok_or_else(|| {
                 refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
             })?;
-            let _lock = lock(&instance.etc(OFFSITE_BACKUP_COMMAND))?;
-            program.run(&instance, kind)?
+            target.copy(&instance, kind, BackupScope::Incremental)?
         }
     };
 
@@ -106,7 +117,7 @@ pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
     }
 }
 
-/// Copies the folder with `set` in it, verifies the copy and records it. Does nothing without a `copy-backup` program.
+/// Copies the folder with `set` in it, verifies the copy and records it. Does nothing if no copy is configured.
 pub(super) fn copy_now(instance: &Instance, kind: InstanceKind, set: &BackupSet) -> Result {
     if let Some(unit) = unit(instance) {
         // The timer's job does not run as root, and its own unit starts the copy.
@@ -116,12 +127,14 @@ pub(super) fn copy_now(instance: &Instance, kind: InstanceKind, set: &BackupSet)
         };
     }
 
-    let Some(program) = CopyProgram::read(instance, kind)? else {
-        return Ok(());
-    };
-    let _lock = lock(&instance.etc(OFFSITE_BACKUP_COMMAND))?;
-    let stamp = program.run(instance, kind)?;
-    record(instance, kind, stamp.as_ref())
+    match CopyTarget::read(instance)? {
+        Some(target) => record(
+            instance,
+            kind,
+            target.copy(instance, kind, BackupScope::Incremental)?,
+        ),
+        None => Ok(()),
+    }
 }
 
 fn run_unit(unit: &str, folder: &Path, set: &BackupSet) -> Result {
@@ -153,11 +166,26 @@ fn record_reported_copy(
 ) -> Result {
     let folder = instance.backup_folder(kind);
     let Some(file) = began_with else {
-        let stamp = BackupStampFile::LastBackup.read(&folder);
-        if let Some(CopyProgram::BuiltIn(destination)) = CopyProgram::read(instance, kind)? {
-            destination.read_back_folder()?;
+        let mut stamp = BackupStampFile::LastBackup.read(&folder);
+        if let Some(CopyTarget::Directory(directory)) = CopyTarget::read(instance)? {
+            match BackupStampFile::LastOffsiteCopy.read(&folder) {
+                // That copy was read back when it was made, and its disk may be unplugged by now.
+                Some(copy) if copy.local => {
+                    stamp = Some(BackupStamp {
+                        local: false,
+                        off_site: None,
+                        ..copy
+                    });
+                }
+                _ => MountTask::ReadBackFolder.run::<()>(
+                    instance,
+                    kind,
+                    &directory,
+                    STALL_TIMEOUT,
+                )?,
+            }
         }
-        return record(instance, kind, stamp.as_ref());
+        return record(instance, kind, stamp);
     };
 
     let bytes = files::read(file, MAX_STAMP_LEN)?;
@@ -170,17 +198,21 @@ fn record_reported_copy(
             BackupStampFile::LastBackup.path(&folder).display()
         )));
     }
-    record(instance, kind, stamp.as_ref())
+    record(instance, kind, stamp)
 }
 
-/// Records that the backup of `stamp` is off-site. If the destination is known, the backup must be read back first.
-fn record(instance: &Instance, kind: InstanceKind, stamp: Option<&BackupStamp>) -> Result {
-    if let Some(CopyProgram::BuiltIn(destination)) = CopyProgram::read(instance, kind)? {
-        destination.read_back(stamp.cloned(), STALL_TIMEOUT)?;
+/// Records that the backup of `stamp` is copied.
+fn record(instance: &Instance, kind: InstanceKind, mut stamp: Option<BackupStamp>) -> Result {
+    let folder = instance.backup_folder(kind);
+    if let Some(stamp) = stamp.as_mut().filter(|stamp| stamp.local) {
+        stamp.off_site = BackupStampFile::LastOffsiteCopy.event(&folder);
     }
+    let file = BackupStampFile::LastOffsiteCopy.path(&folder);
+    instance.run_as_user(kind.user(), || write_stamp(&file, stamp.as_ref()))?;
 
-    let file = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
-    instance.run_as_user(kind.user(), || write_stamp(&file, stamp))
+    // An upgrade and a restore both lead here, as root. For a caller who may not convert it, the program stays in force.
+    let _ = convert_released_program(instance);
+    Ok(())
 }
 
 fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {
@@ -192,17 +224,19 @@ fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {
     )?)
 }
 
-/// Fails if the destination is known, and does not return the backup that is recorded as copied.
-pub(crate) fn verify_recorded_copy(
-    instance: &Instance,
-    kind: InstanceKind,
-    timeout: Duration,
-) -> Result {
-    let Some(CopyProgram::BuiltIn(destination)) = CopyProgram::read(instance, kind)? else {
-        return Ok(());
-    };
-    let stamp = BackupStampFile::LastOffsiteCopy.read(&instance.backup_folder(kind));
-    destination.read_back(stamp, timeout)
+/// Fails if the configured copy cannot work, or its directory does not return the backup that is recorded as copied.
+pub(crate) fn check_copy(instance: &Instance, kind: InstanceKind, timeout: Duration) -> Result {
+    let folder = instance.backup_folder(kind);
+    let record = BackupStampFile::LastOffsiteCopy;
+    match CopyTarget::read(instance)? {
+        Some(CopyTarget::Program(program)) => program.check(),
+        Some(CopyTarget::Directory(directory)) if record.age(&folder).is_some() => {
+            MountTask::ReadBack(record.read(&folder))
+                .run(instance, kind, &directory, timeout)
+                .context("cannot read the off-site backup back")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Shows whether a backup has changed the folder during a copy, which may then be inconsistent.
@@ -249,7 +283,7 @@ pub(super) fn stamped_name(stamp: BackupStampFile, folder: &Path) -> Option<Stri
 
 /// The unit that copies this instance's folder, if there is one.
 pub(crate) fn unit(instance: &Instance) -> Option<String> {
-    (instance.has_systemd() && instance.etc(OFFSITE_BACKUP_COMMAND).exists())
+    (instance.has_systemd() && is_configured(instance))
         .then(|| format!("dta-copy@{}.service", instance.name))
 }
 
@@ -259,19 +293,22 @@ pub(super) fn has_last_backup(folder: &Path) -> bool {
     copied.is_some() && copied == stamped_name(BackupStampFile::LastBackup, folder)
 }
 
+/// Whether `dta` copies this instance's folder, to a directory or with the operator's program.
+pub(crate) fn is_configured(instance: &Instance) -> bool {
+    is_copy_configured(&instance.config_dir())
+}
+
 /// Whether anything copies this instance's folder, including a job of the operator's own.
 pub(crate) fn is_set_up(instance: &Instance, kind: InstanceKind) -> bool {
-    instance.etc(OFFSITE_BACKUP_COMMAND).exists()
-        || BackupStampFile::LastOffsiteCopy
-            .path(&instance.backup_folder(kind))
-            .exists()
+    let last_copy = BackupStampFile::LastOffsiteCopy.age(&instance.backup_folder(kind));
+    is_configured(instance) || last_copy.is_some()
 }
 
 /// What the operator does to have the folder copied now.
 pub(crate) fn remedy(instance: &Instance, kind: InstanceKind) -> String {
     match unit(instance) {
         Some(unit) => format!("run `systemctl start {unit}`, and read `journalctl -u {unit}`"),
-        None if instance.etc(OFFSITE_BACKUP_COMMAND).exists() => {
+        None if is_configured(instance) => {
             format!("run `dta backup {}{}`", instance.name, instance.root_flag())
         }
         None => format!(

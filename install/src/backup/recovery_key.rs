@@ -131,6 +131,7 @@ fn invalidate_stamps(instance: &Instance) -> Result {
         ] {
             if let Some(mut stamped) = stamp.read(&folder) {
                 stamped.fingerprint = base::Hex([0; 32]);
+                stamped.off_site = None;
                 files::replace(
                     &stamp.path(&folder),
                     stamped.to_line().as_bytes(),

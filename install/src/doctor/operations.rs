@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use audit::VerifierKey;
 use base::error::error_chain;
-use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use operator_protocol::log_names::verifier_for_all_nodes;
 use operator_protocol::operator::NotIssuingReason;
 use quorum::ManifestChain;
@@ -20,7 +20,7 @@ use wire::address::IpRange;
 
 use super::{DISK_TIMEOUT, DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
-use crate::backup::{BackupSet, VKEY_FILE, off_site, program_flaw, recovery_key, unit_state};
+use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
 
 const MAX_BACKUP_AGE_HOURS: u64 = OVERDUE_AGE.as_secs() / 3_600;
 /// How much of its size limit a D-TA's backup may take before the doctor warns.
@@ -79,20 +79,6 @@ impl InstanceChecker<'_> {
             };
             let what = "no off-site backup is configured";
             self.record(FindingLevel::Next, DoctorTopic::Copy, what, remedy);
-        }
-
-        if let Some(flaw) = program_flaw(instance) {
-            let what = format!("{} {flaw}", instance.etc(OFFSITE_BACKUP_COMMAND).display());
-            self.record(
-                FindingLevel::Warn,
-                DoctorTopic::Copy,
-                what,
-                format!(
-                    "remove that file, and run `dta backup {} --copy-to DIR{}`",
-                    instance.name,
-                    instance.root_flag()
-                ),
-            );
         }
 
         if let Some(file) = recovery_key::secret_key_on_machine(instance) {
@@ -219,6 +205,9 @@ struct BackupFolderStatus {
     /// The stamp's age in hours, and whether its backup has the last change.
     last_backup: Option<(u64, BackupFreshness)>,
     last_copy: Option<(u64, BackupFreshness)>,
+    /// Differs from `last_copy` if that copy may still be on this machine.
+    last_off_site: Option<(u64, BackupFreshness)>,
+    is_copy_local: bool,
     dta_backup_len: Option<u64>,
 }
 
@@ -231,12 +220,16 @@ impl BackupFolderStatus {
             ))
         };
 
+        let copy = BackupStampFile::LastOffsiteCopy;
         Self {
             is_unreadable: path
                 .read_dir()
                 .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
             last_backup: read(BackupStampFile::LastBackup),
-            last_copy: read(BackupStampFile::LastOffsiteCopy),
+            last_copy: read(copy),
+            last_off_site: (copy.event(path))
+                .map(|it| (it.age().as_secs() / 3_600, live.compare(it.fingerprint))),
+            is_copy_local: copy.read(path).is_some_and(|stamp| stamp.local),
             dta_backup_len: dta_backup_len(path),
             live,
         }
@@ -301,21 +294,29 @@ impl BackupFolderStatus {
 
     fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
         // The stamp shows only that the destination had the backup once.
-        if self.last_copy.is_some()
-            && let Err(error) = off_site::verify_recorded_copy(instance, kind, DISK_TIMEOUT)
-        {
-            let what = format!(
-                "cannot read the off-site backup back: {}",
-                error_chain(&error)
-            );
-            return (
-                FindingLevel::Fail,
-                what,
-                error.remedy().unwrap_or_default().to_owned(),
-            );
+        if let Err(error) = off_site::check_copy(instance, kind, DISK_TIMEOUT) {
+            let remedy = error.remedy().unwrap_or_default().to_owned();
+            return (FindingLevel::Fail, error_chain(&error), remedy);
         }
 
+        // If a local copy works, the question is when one has last left the machine.
+        let is_left_to_operator = self.is_copy_local
+            && matches!(
+                self.last_copy,
+                Some((..MAX_BACKUP_AGE_HOURS, BackupFreshness::Current))
+            );
+        let judged = if is_left_to_operator {
+            self.last_off_site
+        } else {
+            self.last_copy
+        };
+
         let remedy = match self.last_backup {
+            _ if is_left_to_operator => format!(
+                "when the copy has left this machine, run `dta backup copied {}{}`. Or copy to NFS, SMB or sshfs",
+                instance.name,
+                instance.root_flag()
+            ),
             Some((_, BackupFreshness::Current)) => off_site::remedy(instance, kind),
             _ => format!(
                 "create a backup first. Then {}",
@@ -325,7 +326,11 @@ impl BackupFolderStatus {
         let is_under_way =
             || off_site::unit(instance).is_some_and(|unit| unit_state(&unit) == "activating");
 
-        let (level, what) = match self.last_copy {
+        let (level, what) = match judged {
+            None if is_left_to_operator => (
+                FindingLevel::Warn,
+                "the copy may be on a disk or in a cache of this machine".to_owned(),
+            ),
             None => (
                 FindingLevel::Warn,
                 "no backup has been copied off-site yet".to_owned(),

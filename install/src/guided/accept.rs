@@ -20,6 +20,7 @@ use state::{CustomerId, CustomerPolicy, PermitWindow, PolicyOperation};
 use wire::api::{CustomerStatus, KeyRole, Suite};
 
 use super::ArmourOutput;
+use crate::backup::{back_up_change, back_up_new_key};
 use crate::certificate::{TlsListenerConfig, is_trusted, proxy_ca, read_cas};
 use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps;
@@ -101,7 +102,11 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         );
     }
 
-    let report = register(args, &request, instance.as_ref())?;
+    // A failure may follow a change.
+    let report = register(args, &request, instance.as_ref())
+        .inspect_err(|_| back_up_change(&args.socket, false))?;
+    back_up_new_key(&args.socket, "run the same command again")?;
+
     if let Some((instance, file)) = instance
         .as_ref()
         .zip(ca)
@@ -242,7 +247,7 @@ fn register(
         print_wrapped("warning: ", &warning);
     }
 
-    // No earlier backup has the new master key, or the new policy. A backup folder gets them when the command ends.
+    // No earlier backup has the new master key, or the new policy. The caller adds them to a backup folder.
     if changes_policy && instance.is_none() {
         print_wrapped("", "Create a backup now, with `dta backup --out FILE`.");
     }

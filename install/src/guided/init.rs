@@ -12,9 +12,7 @@ use ceremony::cli::{current_set_plan, records};
 use ceremony::keys::key_path;
 use ceremony::unlock::restore_warning::confirm_hsm_takeover;
 use cli_support::instance_files::entries;
-use cli_support::operator_client::{
-    OperatorSocketArgs, instance_with_new_manifest, manifest_chain,
-};
+use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::output::{is_json, print_json};
 use cli_support::step_log;
 use cli_support::terminal_io::{self, print_wrapped};
@@ -620,10 +618,7 @@ impl<'a> GuidedInit<'a> {
             print_wrapped("", &hints);
         } else {
             steps::print_step_log_location();
-            // After a handover, as after any reshare, the program prints this when it ends.
-            if instance_with_new_manifest().is_none() {
-                backup::print_what_to_keep(self.instance, InstanceKind::Dta);
-            }
+            backup::print_what_to_keep(self.instance, InstanceKind::Dta);
             steps::print_remaining_steps(self.instance);
         }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::Result;
 use base::error::{conflict, usage};
 use ceremony::join_split::{JoinSplitArgs, run_join};
-use cli_support::{InstanceKind, terminal_io};
+use cli_support::terminal_io;
 use operator_protocol::operator::{CustomerReport, MasterKeyState, OperatorOp, SplitReport};
 
 use crate::backup;
@@ -29,7 +29,7 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
 
     let socket = &join.socket;
     let name = || join.name.clone();
-    let instance = socket.instance()?.ok_or_else(|| {
+    socket.instance()?.ok_or_else(|| {
         usage("--wait needs a D-TA that was set up by `dta init` or `dta setup`").remedy_is(
             "omit --wait, and run `dta backup` once the customer has its new customer.toml",
         )
@@ -69,6 +69,7 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
         );
     }
 
+    backup::back_up_new_key(socket, "the split goes on")?;
     terminal_io::print_line("This D-TA has its threshold share.");
-    backup::create_and_try_copy(&instance, InstanceKind::Dta)
+    Ok(())
 }

@@ -34,7 +34,7 @@ use cli_support::instance_files::{create_error, entries};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole, settings};
-use server_support::backup_stamps::BackupStampFile;
+use server_support::backup_stamps::{BackupStampFile, COPY_SETTINGS_FILE};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 
@@ -52,9 +52,9 @@ use crate::{facts, steps};
 
 /// This file is in the backup folder while a restore copies backups into it.
 pub(crate) const COPY_IN_PROGRESS_FILE: &str = ".arriving";
-/// The name that `copy-backup` gets below another root, so that a practice restore never writes to the real off-site
-/// backup.
-const DISABLED_COPY_PROGRAM: &str = "copy-backup.disabled";
+/// The ending that the destination's setting and `copy-backup` get below another root, so that a practice restore never
+/// writes to the real off-site backup.
+const DISABLED: &str = "disabled";
 
 pub fn restore(args: &RestoreArgs) -> Result {
     let source = BackupSource::locate(&args.path, args.backup.as_deref())?;
@@ -147,8 +147,12 @@ impl<'a> InstanceRestore<'a> {
 
         if is_below_another_root {
             for entry in &mut configuration.files {
-                if instance.root.join(&entry.path) == instance.etc(OFFSITE_BACKUP_COMMAND) {
-                    entry.path.set_file_name(DISABLED_COPY_PROGRAM);
+                let path = instance.root.join(&entry.path);
+                if [OFFSITE_BACKUP_COMMAND, COPY_SETTINGS_FILE]
+                    .iter()
+                    .any(|it| path == instance.etc(it))
+                {
+                    entry.path.add_extension(DISABLED);
                 }
             }
         }
@@ -369,11 +373,15 @@ impl<'a> InstanceRestore<'a> {
             print_wrapped("note: ", &format!("{from:?} is restored as {to}."));
         }
 
-        let mut files = self.configuration.files.iter();
-        if files.any(|entry| entry.path.ends_with(DISABLED_COPY_PROGRAM)) {
+        let mut names = self
+            .configuration
+            .files
+            .iter()
+            .map(|it| backup::file_name(&it.path));
+        if let Some(name) = names.find(|name| name.ends_with(DISABLED)) {
             let note = format!(
-                "{OFFSITE_BACKUP_COMMAND} is restored as {DISABLED_COPY_PROGRAM}, because this may be a practice \
-                 restore. If it is not, rename that file afterwards, or run `dta backup --copy-to DIR`."
+                "the off-site backup is turned off, in {name}, because this may be a practice restore. If it is not, \
+                 remove the ending of that file's name afterwards, or run `dta backup --copy-to DIR`."
             );
             print_wrapped("note: ", &note);
         }

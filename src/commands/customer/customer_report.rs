@@ -7,9 +7,16 @@ use operator_protocol::operator::{CustomerReport, MasterKeyReport, MasterKeyStat
 use quorum::Timestamp;
 use wire::api::KeyRole;
 
+/// Makes a change, and backs it up. One that got no answer may have been made too.
+pub(super) fn change(socket: &OperatorSocketArgs, op: OperatorOp) -> Result<CustomerReport> {
+    let report = socket.call(op);
+    install::backup::back_up_change(socket, report.is_ok());
+    report
+}
+
 /// Makes a change, and prints `done`, which says what has changed.
 pub(super) fn call_and_print(socket: &OperatorSocketArgs, op: OperatorOp, done: &str) -> Result {
-    let report: CustomerReport = socket.call(op)?;
+    let report = change(socket, op)?;
     if is_json() {
         return print_json(&report);
     }

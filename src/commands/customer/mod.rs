@@ -22,6 +22,7 @@ use self::customer_report::{call_and_print, describe};
 use self::policy::PolicyCommand;
 use self::signing_keys::SigningKeyCommand;
 use crate::customer_keys::read_public_key;
+use install::backup::{back_up_change, back_up_new_key};
 use install::{CustomerAcceptArgs, accept};
 
 /// `dta customer ...`
@@ -213,7 +214,7 @@ fn add(args: CustomerAddArgs) -> Result {
         roles: args.roles,
         lift_key_pem: args.lift_key.as_deref().map(read_key).transpose()?,
     };
-    let mut report: CustomerReport = args.socket.call(op)?;
+    let mut report = generate_key(&args.socket, op)?;
 
     let line = |key, file: Option<String>| {
         file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
@@ -231,6 +232,21 @@ fn add(args: CustomerAddArgs) -> Result {
         report.name
     );
     print_for_customer(&report, &done, &report.customer_toml)
+}
+
+/// Has the authority generate a master key. Returns only once the configured copy has that key.
+fn generate_key(socket: &OperatorSocketArgs, op: OperatorOp) -> Result<CustomerReport> {
+    // An operation that got no answer may have been carried out too.
+    let report: CustomerReport = socket
+        .call(op)
+        .inspect_err(|_| back_up_change(socket, false))?;
+
+    let way_on = format!(
+        "`dta customer show {} --json | jq -r .customer_toml` prints the customer's section. Do not repeat this command",
+        report.name
+    );
+    back_up_new_key(socket, &way_on)?;
+    Ok(report)
 }
 
 /// The line with the private CA of this D-TA's certificate.
@@ -292,7 +308,7 @@ fn rotate(args: CustomerRotateArgs) -> Result {
         name: args.name,
         suite: args.suite,
     };
-    let report: CustomerReport = args.socket.call(op)?;
+    let report = generate_key(&args.socket, op)?;
     let newest = report
         .keys
         .iter()

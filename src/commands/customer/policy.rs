@@ -63,7 +63,8 @@ pub(super) fn run(command: PolicyCommand) -> Result {
 
             let loosened = loosened_settings(&old, &policy);
             ensure_written(&loosened, &written, &name)?;
-            let report: CustomerReport = socket.call(OperatorOp::PolicySet { name, policy })?;
+            let report =
+                super::customer_report::change(&socket, OperatorOp::PolicySet { name, policy })?;
             for (key, how) in loosened {
                 eprintln!("loosened `{key}`: {how}");
             }

@@ -25,8 +25,10 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
 
     let added = add_customer(&east, "acme");
     assert_output_contains(&added.stderr, "The backup is in");
-    assert_output_contains(&added.stderr, "run `dta backup east");
     assert_eq!(json(added)["name"], "acme");
+    let changed =
+        east.sh("echo 'max_batch = 7' >policy; dta customer policy set acme --file policy");
+    assert_output_contains(&changed.stderr, "run `dta backup east");
     assert_output_contains(
         east.findings("copy"),
         "fail: the last off-site backup does not include the latest change",
@@ -42,13 +44,16 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     )
     .ok();
     assert_eq!(east.upkeep(), ["ok", "ok"]);
-    assert_eq!(sets(&east), 2);
+    assert_eq!(sets(&east), 3);
 
     // No restore takes a backup without this file.
     east.sh("mv etc/dta/east/hsm.toml .").ok();
-    let rotated = east.sh("dta customer rotate acme --json");
-    assert_output_contains(&rotated.stderr, "warning: the last change is not backed up");
-    assert_eq!(json(rotated)["keys"][1]["key"], "k2");
+    let suspended = east.sh("dta customer suspend acme --json");
+    assert_output_contains(
+        &suspended.stderr,
+        "warning: the last change is not backed up",
+    );
+    assert_eq!(json(suspended)["status"], "suspended");
     east.sh("mv hsm.toml etc/dta/east; dta lock").ok();
     let doctor = east.sh("dta doctor --root .").stdout;
     assert_output_contains(&doctor, "does not include the latest change");
@@ -139,17 +144,6 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
     assert_output_contains(east.try_copy().failed(4), "rename the off-site folder");
     east.sh("mv ../away/east ../away/east-before").ok();
     copy_and_note();
-    east.sh("sed -i /--check/d etc/dta/east/copy-backup").ok();
-    assert_output_contains(
-        east.findings("copy"),
-        "a missing mount would be recorded as an off-site backup",
-    );
-    east.sh("sed -i 's/--backup.*N)\"//' etc/dta/east/copy-backup")
-        .ok();
-    assert_output_contains(
-        east.findings("copy"),
-        "copy-backup deletes files from the off-site backup",
-    );
 }
 
 #[test]
@@ -238,10 +232,7 @@ fn memory_is_no_place_for_a_copy_and_a_disk_of_the_machine_is_not_off_site() {
     if east.root.starts_with("/dev/shm") {
         assert_output_contains(check("/dev/copies").failed(4), "in this machine's memory");
         let on_a_disk = check("/var/tmp/copies");
-        assert_output_contains(
-            &on_a_disk.stderr,
-            "is a disk of this machine, which is not off-site",
-        );
+        assert_output_contains(&on_a_disk.stderr, "is not on NFS, SMB or sshfs");
         assert_eq!(json(on_a_disk)["local_disk"], true);
     } else {
         assert_output_contains(

@@ -7,6 +7,9 @@ const FOLDER: &str = "var/backups/dta/east";
 const COPY: &str = "../away/east";
 const ADD_CUSTOMER: &str =
     "dta request new-key --out acme.key >/dev/null; dta customer add acme --key acme.pub";
+const UNCOPIED_CHANGE: &str =
+    "mv etc/dta/east/backup.toml .; dta request new-key --out acme.key >/dev/null
+    dta customer add acme --key acme.pub; mv backup.toml etc/dta/east";
 
 /// A journal that was copied anew is another file.
 fn journal_inode(east: &DeployedMachine, folder: &str) -> u64 {
@@ -141,7 +144,7 @@ fn the_doctor_reports_a_full_backup_that_has_stopped_before_the_log() {
 fn a_copy_that_is_killed_at_any_rename_can_be_restored_with_its_log() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);
-    east.sh(&format!("{ADD_CUSTOMER}; cp -a {COPY} before"))
+    east.sh(&format!("{UNCOPIED_CHANGE}; cp -a {COPY} before"))
         .ok();
 
     // Without a destination, the copy is incremental.
@@ -171,13 +174,13 @@ fn the_copy_after_a_change_reads_only_what_is_new_and_any_other_copy_reads_every
     let inode = journal_inode(&east, COPY);
     let check = format!("dta restore {COPY} --check");
 
-    east.sh(ADD_CUSTOMER).ok();
+    east.sh(UNCOPIED_CHANGE).ok();
     copy_as_the_unit(&east);
     assert_eq!(stamp(&east, "last-copy")["incremental"], true);
     assert_eq!(journal_inode(&east, COPY), inode);
     east.sh(&format!("diff -r -x last-copy {FOLDER} {COPY}; {check}"))
         .ok();
-    assert_eq!(east.upkeep(), ["ok", "ok"]);
+    assert_copied(&east);
 
     let damage = format!("printf X | dd of={COPY}/log/journal bs=1 seek=200 conv=notrunc");
     east.sh(&format!("{damage}; dta customer suspend acme"))
@@ -213,13 +216,13 @@ fn an_increment_is_added_only_to_the_recorded_copy_of_its_full_backup() {
 
     // Another disk of a rotation is mounted, which has an earlier copy.
     east.sh(&format!(
-        "cp -a {COPY} earlier; dta backup; rm -r {COPY}; cp -a earlier {COPY}; {ADD_CUSTOMER}"
+        "cp -a {COPY} earlier; dta backup; rm -r {COPY}; cp -a earlier {COPY}; {UNCOPIED_CHANGE}"
     ))
     .ok();
     assert_full_copy();
 
     // The last full backup has not been copied.
-    east.sh("mv etc/dta/east/copy-backup .; dta backup; mv copy-backup etc/dta/east; dta customer suspend acme").ok();
+    east.sh("mv etc/dta/east/backup.toml .; dta backup; mv backup.toml etc/dta/east; dta customer suspend acme").ok();
     assert_full_copy();
 
     let linked = east.sh(&format!(
@@ -227,50 +230,4 @@ fn an_increment_is_added_only_to_the_recorded_copy_of_its_full_backup() {
          dta backup copy-folder --root ."
     ));
     assert_output_contains(linked.failed(4), "journal is a link");
-}
-
-#[test]
-fn the_operators_own_program_is_recorded_as_a_full_copy_and_makes_one() {
-    let world = TestDeployment::new();
-    let east = copying_dta(&world);
-    east.sh(&format!(
-        r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup
-           printf X | dd of={COPY}/log/journal bs=1 seek=200 conv=notrunc; {ADD_CUSTOMER}"#
-    ))
-    .ok();
-
-    copy_as_the_unit(&east);
-    assert_eq!(stamp(&east, "last-copy")["incremental"], Value::Null);
-    assert_copied(&east);
-}
-
-#[test]
-fn no_reshare_rests_on_an_incremental_copy() {
-    let world = TestDeployment::new();
-    let east = copying_dta(&world);
-    east.sh(ADD_CUSTOMER).ok();
-    copy_as_the_unit(&east);
-
-    // Without the program, the reshare makes no copy of its own, and only the authority decides.
-    let reshare = format!(
-        "mv etc/dta/east/copy-backup .; dta reshare --root . --yes --share ../east-shares/*.share {}",
-        east.holder()
-    );
-    assert_output_contains(
-        east.sh(&reshare).failed(6),
-        "the last copy has verified only what was new",
-    );
-
-    east.sh("mv copy-backup etc/dta/east").ok();
-    copy_as_the_unit(&east);
-    east.sh("mv etc/dta/east/copy-backup .").ok();
-    let committed = east.sh("dta reshare --root . --yes").failed(6);
-    assert_output_contains(committed, "the reshare is committed");
-
-    // The old key is pending destruction, so even a change's backup and its copy are full.
-    east.sh("mv copy-backup etc/dta/east; dta customer suspend acme")
-        .ok();
-    assert_eq!(stamp(&east, "last-backup")["base"], Value::Null);
-    copy_as_the_unit(&east);
-    assert_eq!(json(east.sh("dta status --json"))["owed"], Value::Null);
 }

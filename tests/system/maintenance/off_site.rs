@@ -13,12 +13,13 @@ pub(super) fn copying_dta(world: &TestDeployment) -> DeployedMachine {
     east
 }
 
+/// `../away` is a disk of this machine, so the doctor does not call a sound copy there off-site.
 pub(super) fn assert_copied(east: &DeployedMachine) {
     east.sh(&format!(
-        "diff -r -x last-copy {FOLDER}/ {COPY}; cmp {FOLDER}/last-backup {FOLDER}/last-copy"
+        "diff -r -x last-copy {FOLDER}/ {COPY}; jq -se '.[0].backup == .[1].backup' {FOLDER}/last-backup {FOLDER}/last-copy"
     ))
     .ok();
-    assert_eq!(east.upkeep(), ["ok", "ok"]);
+    assert_eq!(east.upkeep(), ["ok", "warn"]);
 }
 
 fn write_program(east: &DeployedMachine, text: &str) {
@@ -57,11 +58,11 @@ fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
     }
     west.sh("mv ../away/hidden ../away/west").ok();
     assert!(changed(&west, &init));
-    assert_eq!(west.upkeep(), ["ok", "ok"]);
+    assert_eq!(west.upkeep(), ["ok", "warn"]);
 
     let away = world.path().join("away").canonicalize().unwrap();
     let flag = format!("--copy-to {}", away.display());
-    let inode = "stat --format %i etc/dta/west/copy-backup";
+    let inode = "stat --format %i etc/dta/west/backup.toml";
     let before = west.sh(inode).ok();
     assert!(!changed(&west, &format!("{init} {flag}")));
     assert_eq!(west.sh(inode).ok(), before);
@@ -74,8 +75,7 @@ fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
     west.sh("mv ../away/hidden ../away/west").ok();
     assert!(changed(&west, &init));
 
-    west.sh("rm etc/dta/west/copy-backup; mkdir ../away/new")
-        .ok();
+    west.sh("mkdir ../away/new").ok();
     assert!(changed(&west, &format!("{init} {flag}/new")));
     west.sh("dta restore ../away/new/west --check --root .")
         .ok();
@@ -92,42 +92,92 @@ fn a_set_up_with_copy_to_ends_only_when_its_backup_is_off_site() {
 }
 
 #[test]
-fn copy_to_takes_only_another_disk_and_replaces_no_other_program() {
+fn copy_to_takes_only_another_disk_which_is_off_site_once_it_has_left() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);
     let copy_to = |directory: &str| east.sh(&format!("dta backup --root . --copy-to {directory}"));
+
+    assert_output_contains(copy_to("vault:/srv").failed(2), "is not a directory");
+    assert_output_contains(copy_to("..").failed(4), "this machine's own file system");
     assert_copied(&east);
 
     let odd = r#""../away/it's \$HOME""#;
     east.sh(&format!("mkdir {odd}")).ok();
-    assert_output_contains(copy_to(odd).failed(6), "does something else");
+    assert_output_contains(copy_to(odd).stderr, "is not on NFS, SMB or sshfs");
+    assert_output_contains(east.findings("copy"), "warn: the copy may be on a disk");
 
-    east.sh("rm etc/dta/east/copy-backup").ok();
-    assert_output_contains(copy_to("vault:/srv").failed(2), "is not a directory");
-    assert_output_contains(copy_to("..").failed(4), "this machine's own file system");
-    assert!(!east.root.join("etc/dta/east/copy-backup").exists());
-
-    copy_to(odd).ok();
-    copy_to(odd).ok();
+    // The disk is unplugged by the time that the operator reports it. The next copy does not undo that report.
     east.sh(&format!(
-        "rm {odd}/east/nightly-*; PATH={:?}:$PATH etc/dta/east/copy-backup {FOLDER}/; dta backup copied --root .",
-        Path::new(&dta()).parent().unwrap()
+        "mv {odd} ../away/gone; dta backup copied --root .; mv ../away/gone {odd}; dta backup"
     ))
     .ok();
     assert_eq!(east.upkeep(), ["ok", "ok"]);
+
+    east.sh("dta request new-key --out acme.key; dta customer add acme --key acme.pub")
+        .ok();
+    assert_output_contains(
+        east.findings("copy"),
+        "holders; when the copy has left this machine, run `dta backup copied east",
+    );
 }
 
 #[test]
 fn the_written_program_still_copies_after_the_operator_has_added_a_command() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);
-    east.sh(r#"sed -i "1a PATH='$(dirname "$0")':\$PATH" etc/dta/east/copy-backup; timeout 300 "$0" backup"#)
-        .ok();
-    assert_copied(&east);
+    let bin = Path::new(&dta()).parent().unwrap().to_owned();
+    write_program(
+        &east,
+        &format!("PATH={bin:?}\nexec dta backup copy-folder --instance east --root . --to ../away"),
+    );
+
+    east.sh(&format!(
+        "dta backup; diff -r -x last-copy {FOLDER}/ {COPY}"
+    ))
+    .ok();
+    assert_eq!(east.upkeep(), ["ok", "ok"]);
 }
 
 #[test]
-fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
+fn the_customer_gets_a_new_key_only_once_the_copy_has_it() {
+    let world = TestDeployment::new();
+    let east = world.dta("east");
+    write_program(&east, "test ! -e broken && rm -rf copy && cp -r $1 copy");
+    east.sh("dta request new-key --out acme.key").ok();
+    let login = world.machine("login", "login");
+    login
+        .sh("dta login request https://localhost:8443 --root . --out ../login.request")
+        .ok();
+
+    let accept = "dta customer accept ../login.request --yes";
+    east.sh("touch broken").ok();
+    for (command, way_on) in [
+        ("dta customer add acme --key acme.pub", "customer show acme"),
+        ("dta customer rotate acme --json", "customer show acme"),
+        (accept, "run the same command again"),
+        (accept, "run the same command again"),
+    ] {
+        let output = east.sh(command);
+        assert_eq!(output.stdout, "");
+        let refusal = output.failed(1);
+        assert_output_contains(&refusal, "only on this machine");
+        assert_output_contains(refusal, way_on);
+    }
+
+    // An operator who may not make the copy asks the authority about it.
+    let socket = east.root.join("run/dta/east/operator.sock");
+    let socket = cli_support::operator_client::OperatorSocketArgs::from_path(socket);
+    let check = || socket.call::<Value>(operator_protocol::operator::OperatorOp::CopyCheck {});
+    assert_output_contains(check().unwrap_err().to_string(), "the latest change");
+
+    assert_output_contains(east.sh(&format!("rm broken; {accept}")).ok(), "BEGIN");
+    check().unwrap();
+    let copied = east.sh("dta backup inspect $(ls copy/*.backup | tail -n 1)");
+    assert_output_contains(copied.ok(), "customers 2,");
+}
+
+#[test]
+fn a_damaged_copy_is_reported_and_then_repaired() {
     let world = TestDeployment::new();
     let east = copying_dta(&world);
     east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
@@ -143,10 +193,6 @@ fn a_damaged_copy_is_reported_never_recorded_and_then_repaired() {
              printf XXXX | dd of=$file bs=1 seek=20 conv=notrunc; touch -r time $file; cp $file damaged"
         ))
         .ok();
-        assert_output_contains(
-            east.sh("dta backup copied --root .").failed(4),
-            "differs from the original",
-        );
         if is_restored_from {
             assert_output_contains(
                 east.findings("copy"),
@@ -175,11 +221,7 @@ fn a_missing_mount_fails_the_backup_and_the_doctor() {
         east.findings("copy"),
         "fail: cannot read the off-site backup back",
     );
-    for command in [
-        "dta backup",
-        "dta backup copied --root .",
-        "dta backup copied --root . --check ../away",
-    ] {
+    for command in ["dta backup", "dta backup copied --root . --check ../away"] {
         assert_output_contains(east.sh(command).failed(4), "try: mount its disk");
     }
     east.sh(&format!(
@@ -219,7 +261,8 @@ fn another_d_ta_of_the_same_name_does_not_take_the_copy_over() {
     assert_copied(&east);
 
     write_program(&east, &program);
-    east.sh("dta backup").ok();
+    east.sh("rm etc/dta/east/backup.toml; dta backup; test ! -e etc/dta/east/copy-backup")
+        .ok();
     assert_copied(&east);
 }
 
@@ -285,6 +328,10 @@ fn the_operators_program_counts_only_if_it_succeeds_and_no_backup_overtakes_it()
     east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
         .ok();
 
+    write_program(&east, "# exec restic backup");
+    assert_output_contains(east.sh("dta backup").failed(4), "has no command");
+    assert_output_contains(east.findings("copy"), "has no command");
+
     write_program(&east, "exit 23");
     assert_output_contains(
         east.sh("dta backup").failed(1),
@@ -323,10 +370,7 @@ fn a_restore_below_another_root_never_writes_to_the_off_site_backup() {
 
     let (mut practice, restore) = restoring::replacement(&world, "practice", "east");
     let first = practice.sh(&restore);
-    assert_output_contains(
-        &first.stdout,
-        "copy-backup is restored as copy-backup.disabled",
-    );
+    assert_output_contains(&first.stdout, "turned off, in backup.toml.disabled");
     first.failed(WAITING);
     practice.start();
     practice
@@ -398,7 +442,7 @@ fn copy_to_says_if_a_reboot_would_lose_the_mount() {
     let warned = copy_to();
     assert_output_contains(&warned, "would not be mounted after a reboot");
 
-    let line = warned.lines().find(|it| it.ends_with("nofail")).unwrap();
-    fs::write(east.root.join("etc/fstab"), format!("{line}\n")).unwrap();
+    east.sh("findmnt -nro SOURCE,TARGET,FSTYPE -T ../away/ >etc/fstab")
+        .ok();
     assert!(!copy_to().contains("after a reboot"));
 }

@@ -145,6 +145,18 @@ pub fn run_hsm(command: HsmCommand) -> Result {
     }
 }
 
+impl HsmCommand {
+    /// The D-TA whose manifest this command may change.
+    pub fn changed_dta(&self) -> Option<OperatorSocketArgs> {
+        match self {
+            Self::Add(HsmAddArgs { change }) | Self::Remove(HsmRemoveArgs { change, .. }) => {
+                Some(change.socket.clone())
+            }
+            _ => None,
+        }
+    }
+}
+
 fn run_change(args: &HsmChangeArgs, change: HsmChangeKind) -> Result {
     driver::run(&HsmChangeCeremony { args, change }, &args.mode)
 }

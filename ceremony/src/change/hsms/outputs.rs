@@ -40,7 +40,7 @@ pub(super) fn commit(
             "unfinished": done.reply.unfinished,
             "files": files,
         }))?;
-        print_backup_reminder(UNDONE_BY_RESTORE);
+        print_backup_reminder(&change.args.socket, UNDONE_BY_RESTORE);
     } else {
         print_destroyed(&done.reply.destroyed);
         println!("Files:");
@@ -51,7 +51,7 @@ pub(super) fn commit(
             print_wrapped("note: ", &format!("some steps are incomplete: {why}."));
         }
 
-        print_backup_reminder(UNDONE_BY_RESTORE);
+        print_backup_reminder(&change.args.socket, UNDONE_BY_RESTORE);
         screens::print_fingerprints([
             ("manifest  ", hash.as_bytes()),
             ("transcript", transcript.hash().as_bytes()),

@@ -359,7 +359,7 @@ impl ChangeCeremony for ReshareArgs {
             )
         });
 
-        submit::print_result(open.request.chain.current(), &done, &files)
+        submit::print_result(&self.socket, open.request.chain.current(), &done, &files)
     }
 
     fn lost_reply_remedy(&self, request: &ManifestChangeRequest, _: &CeremonyPlan) -> String {

@@ -93,16 +93,18 @@ pub(super) fn submit(
 /// Announces the set that has replaced the one in the manifest `before`. `files` are its shares and documents.
 /// Fails if the old seal key is still there.
 pub(super) fn print_result(
+    socket: &OperatorSocketArgs,
     before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
 ) -> Result {
     let destroyed = done.ensure_keys_destroyed(before);
-    announce(before, done, files, destroyed.is_ok())?;
+    announce(socket, before, done, files, destroyed.is_ok())?;
     destroyed.map_err(|error| error.context("the reshare is committed, but not finished"))
 }
 
 fn announce(
+    socket: &OperatorSocketArgs,
     before: &Manifest,
     done: &VerifiedCommit<ReshareTranscript>,
     files: &[PathBuf],
@@ -159,6 +161,7 @@ fn announce(
         print_wrapped("note: ", &text);
     }
     print_backup_reminder(
+        socket,
         "restoring an earlier backup needs a holder's .history file, and loses all later changes.",
     );
     print_wrapped(

@@ -273,7 +273,7 @@ fn describe_awaited(awaited: SplitWaitReason) -> &'static str {
     match awaited {
         SplitWaitReason::Operator => "its operator must run `dta customer join`",
         SplitWaitReason::Holders => "its holders must sign",
-        SplitWaitReason::Backup => "its operator must create a backup",
+        SplitWaitReason::Backup => "its operator must create a backup, and copy it off-site",
     }
 }
 

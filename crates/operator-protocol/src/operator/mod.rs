@@ -48,9 +48,7 @@ pub use operation::{KeyRequestApproval, OperatorOp};
 pub use reshare::{
     ReshareCommitReply, ReshareDocumentsReply, ReshareProgress, ReshareReply, WaiverReport,
 };
-pub use rules::{
-    BackupNeed, OperationEffect, OperationPrecondition, OperationRules, PermittedCaller,
-};
+pub use rules::{OperationEffect, OperationPrecondition, OperationRules, PermittedCaller};
 pub use splits::{JoinedSplit, SplitConsentReport, SplitReport};
 pub use status::{
     AcceptedShare, AuditLogReport, AuditLogState, AuthorityState, ClockConfirmReply,

@@ -188,6 +188,8 @@ pub enum OperatorOp {
     },
     /// All customers: [`CustomerListReply`](super::CustomerListReply).
     CustomerList {},
+    /// Refuses while the instance's configured copy lacks the present state: [`StatusReport`](super::StatusReport).
+    CopyCheck {},
     /// One customer: [`CustomerReport`](super::CustomerReport).
     CustomerShow { name: String },
     /// Stops serving a customer: [`CustomerReport`](super::CustomerReport).

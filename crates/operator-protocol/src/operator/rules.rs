@@ -1,8 +1,8 @@
-//! What the authority and the command must do around each operation.
+//! What the authority must do around each operation.
 
 use super::OperatorOp;
 
-/// The rules for one operation. They are not sent: each end of the socket looks them up.
+/// The rules for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperationRules {
     pub caller: PermittedCaller,
@@ -12,7 +12,6 @@ pub struct OperationRules {
     pub effect: OperationEffect,
     /// Whether the answer waits until the proxies have the new snapshot, so that the very next request sees it.
     pub waits_for_proxies: bool,
-    pub backup: BackupNeed,
 }
 
 /// Who may ask for an operation.
@@ -58,18 +57,6 @@ pub enum OperationEffect {
     Other,
 }
 
-/// Whether the command backs the D-TA up after an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupNeed {
-    None,
-    /// What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
-    AfterUnlock,
-    /// The operation changes customers or their keys.
-    AfterChange,
-    /// The operation changes the holders or the HSMs, and with them what a restore needs.
-    AfterNewManifest,
-}
-
 impl OperatorOp {
     /// The match has no `_`, so that whoever adds an operation has to decide on its rules.
     pub fn rules(&self) -> OperationRules {
@@ -79,7 +66,6 @@ impl OperatorOp {
             needs_real_holders: false,
             effect: OperationEffect::Other,
             waits_for_proxies: false,
-            backup: BackupNeed::None,
         };
 
         match self {
@@ -108,10 +94,10 @@ impl OperatorOp {
             // A proxy refuses every request until it has heard of the unlock.
             Self::ShareSubmit { .. } => OperationRules {
                 waits_for_proxies: true,
-                backup: BackupNeed::AfterUnlock,
                 ..PLAIN
             },
             Self::SessionOpen { .. }
+            | Self::CopyCheck {}
             | Self::SessionGet {}
             | Self::SessionExtend { .. }
             | Self::SessionClose {}
@@ -134,6 +120,8 @@ impl OperatorOp {
             | Self::ReshareKey { .. }
             | Self::ReshareConfirm { .. }
             | Self::ReshareConfirmDomain { .. }
+            | Self::ReshareCommit { .. }
+            | Self::HsmCommit { .. }
             | Self::HsmGet {}
             | Self::HsmSign { .. } => OperationRules {
                 precondition: OperationPrecondition::ChangeStep,
@@ -143,11 +131,6 @@ impl OperatorOp {
             Self::ReshareWaive { .. } | Self::HsmOpen { .. } => OperationRules {
                 precondition: OperationPrecondition::ChangeStep,
                 needs_real_holders: true,
-                ..PLAIN
-            },
-            Self::ReshareCommit { .. } | Self::HsmCommit { .. } => OperationRules {
-                precondition: OperationPrecondition::ChangeStep,
-                backup: BackupNeed::AfterNewManifest,
                 ..PLAIN
             },
             Self::ReshareAbort {} | Self::HsmAbort {} => OperationRules {
@@ -195,7 +178,6 @@ impl OperationRules {
             needs_real_holders: effect == OperationEffect::Grants,
             effect,
             waits_for_proxies: true,
-            backup: BackupNeed::AfterChange,
         }
     }
 }

@@ -20,7 +20,7 @@ use login::settings::LoginSettings;
 use login::{LoginContext, LoginDatabase, LoginRefusal, PostgresDurability, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
-use server_support::backup_stamps::BackupFolderMetrics;
+use server_support::backup_stamps::{BackupFolderMetrics, InstanceBackups};
 use server_support::config_reload::ServerConfigFile;
 use server_support::fair_queue::{FairQueue, FairQueueLimits};
 use server_support::monitoring::{MetricsScrape, MonitoredProcess, counter};
@@ -191,8 +191,8 @@ impl VerifierServer {
 
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Arc::new(Self {
+            backups: BackupFolderMetrics::new(InstanceBackups::of(file.path(), "dta-login")),
             file,
-            backups: BackupFolderMetrics::new(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
             cluster_state: Mutex::new(ClusterSyncState::new(apps)),
             enforcing: Mutex::default(),

@@ -84,11 +84,11 @@ fn live(events: Vec<ScenarioEvent>, rng: &mut SeededRng) {
 
         story.undergo(event);
         if event != ScenarioEvent::Renew {
-            // The customer makes the changes of a split, and these machines have no timer.
-            is_backed_up = ![ScenarioEvent::Split, ScenarioEvent::FinishSplit].contains(&event);
-            // A change that retires a seal key copies itself, but a copy that began earlier then records its own backup.
-            is_copied =
-                fate != 0 && [ScenarioEvent::Reshare, ScenarioEvent::RemoveHsm].contains(&event);
+            use ScenarioEvent::{AddCustomer, FinishSplit, RotateKey, Split};
+            // The customer finishes a split, and these machines have no timer.
+            is_backed_up = event != FinishSplit;
+            // These wait for their copy, but a copy that began earlier then records its own backup.
+            is_copied = fate != 0 && [AddCustomer, RotateKey, Split].contains(&event);
         }
 
         match fate {
@@ -159,7 +159,16 @@ impl ChangeScenario {
             ),
             ScenarioEvent::Split => {
                 self.join_split(&name);
-                format!("cd ../{name}; dta request split --no-wait")
+                let split = format!("cd ../{name}; dta request split --no-wait");
+
+                // A backup that has not been copied does not let the customer use the new key.
+                let program = "etc/dta/east/copy-backup";
+                let early = self.scenario.east.sh(&format!(
+                    "({split}) || :; chmod -x {program}; dta backup || :; chmod +x {program}; {split}"
+                ));
+                assert_eq!(early.code, WAITING, "{early:?}");
+                assert_output_contains(early.stdout + &early.stderr, "and copy it off-site");
+                format!("dta backup; {split}")
             }
             ScenarioEvent::FinishSplit => {
                 self.west().sh("dta backup").ok();

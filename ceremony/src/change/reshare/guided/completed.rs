@@ -97,10 +97,8 @@ impl CompletedPlan {
         }))
     }
 
-    /// Writes what the run that committed has left unwritten, and has the change backed up. Returns the documents.
-    pub(super) fn write_documents(&self, socket: &OperatorSocketArgs) -> Result<Vec<PathBuf>> {
-        socket.note_new_manifest();
-
+    /// Writes what the run that committed has left unwritten. Returns the documents.
+    pub(super) fn write_documents(&self) -> Result<Vec<PathBuf>> {
         outputs::create_directory(&self.files.out)?;
         outputs::write_missing(
             &self.files.out,

@@ -127,7 +127,7 @@ impl Handover<'_> {
             return Ok(());
         }
 
-        completed.write_documents(socket)?;
+        completed.write_documents()?;
         let manifest = completed.commit.chain.current();
         if let Err(error) = completed.commit.ensure_keys_destroyed(&completed.before) {
             let remedy = format!(
@@ -167,7 +167,7 @@ impl Handover<'_> {
             chain,
             files,
             // `dta init` makes the backup.
-            back_up: || {},
+            back_up: |_| {},
         })
     }
 }

@@ -65,13 +65,13 @@ pub struct GuidedReshareArgs {
     #[arg(long, conflicts_with_all = ["HolderChangeArgs", "ReshareHolderArgs"])]
     cancel: bool,
     #[command(flatten)]
-    socket: OperatorSocketArgs,
+    pub socket: OperatorSocketArgs,
     #[command(flatten, next_help_heading = "For holders at this machine")]
     people: ReshareHolderArgs,
 }
 
 /// Runs `dta reshare`. `back_up` backs up the instance that this command has changed.
-pub fn run_guided(args: GuidedReshareArgs, back_up: fn()) -> Result {
+pub fn run_guided(args: GuidedReshareArgs, back_up: fn(&OperatorSocketArgs)) -> Result {
     let _lock = workspace::lock()?;
     let chain = manifest_chain(&args.socket)?;
     let files = ReshareFiles::for_next_epoch(&chain);
@@ -112,7 +112,7 @@ struct GuidedReshare {
     /// The manifests when this run began.
     chain: ManifestChain,
     files: ReshareFiles,
-    back_up: fn(),
+    back_up: fn(&OperatorSocketArgs),
 }
 
 impl GuidedReshare {
@@ -361,7 +361,7 @@ impl GuidedReshare {
         let (commit, written) = self.steps.commit_and_write(&open, key_files)?;
 
         let files = self.files.shares_and_documents(written);
-        submit::print_result(self.chain.current(), &commit, &files)
+        submit::print_result(&self.steps.socket, self.chain.current(), &commit, &files)
             .map_err(|error| self.with_last_run(error))?;
         self.finish(&self.files, &commit.reply.papers.transcript.transcript)
     }
@@ -371,14 +371,14 @@ impl GuidedReshare {
             "",
             "An earlier run has committed the reshare, and did not finish it. This run does.",
         );
-        let written = completed.write_documents(&self.steps.socket)?;
+        let written = completed.write_documents()?;
 
         let files = completed.files.shares_and_documents(written);
         let CompletedPlan { before, commit, .. } = completed;
         let names_next_change = !self.change.is_empty() && !self.names_change_of(completed);
 
         // Only the next reshare destroys a key that an earlier release has left. The authority opens none past another key.
-        if let Err(error) = submit::print_result(before, commit, &files)
+        if let Err(error) = submit::print_result(&self.steps.socket, before, commit, &files)
             && !names_next_change
         {
             return Err(self.with_last_run(error));
@@ -410,7 +410,7 @@ impl GuidedReshare {
     }
 
     fn finish(&self, files: &ReshareFiles, transcript: &ReshareTranscript) -> Result {
-        (self.back_up)();
+        (self.back_up)(&self.steps.socket);
 
         // The commit stands, so an untidy directory is only a warning.
         if let Err(error) = received::used_by(transcript).and_then(|used| files.archive(&used)) {
