@@ -63,8 +63,9 @@ fn a_plan_that_omits_the_approvers_adds_no_hsm() {
     sh(&dta, &inheriting).ok();
     assert_contains(sh(&dta, &open).failed(4), "If the approvers are lost");
 
-    let omitting =
-        format!("mv plan.toml away; rm signed/*; dta hsm plan --add --hsm-socket {socket} >next");
+    let omitting = format!(
+        "rm signed/*; dta hsm plan --add --hsm-socket {socket} | sed '/^.approval/,$d' >next"
+    );
     sh(&dta, &omitting).ok();
     assert_contains(sh(&dta, &open).failed(4), MISSING);
     sh(&dta, &format!("approve xena yves; {open}")).ok();

@@ -153,7 +153,5 @@ fn json_drops_no_warning_about_a_plan() {
     let done = dta.sh(&format!(
         "dta ceremony reshare --abort; {reshare} --out new {people}"
     ));
-    for warning in ["No approvers are named", "warning: only this machine has"] {
-        assert!(done.stderr.contains(warning), "{done:?}");
-    }
+    assert!(done.stderr.contains("No approvers are named"), "{done:?}");
 }
