@@ -453,9 +453,10 @@ impl<'a> RestoreRun<'a> {
         let root = Hex(self.request.backup.root());
         let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
         let loses = in_log > generation || is_other;
+        let is_in_history = self.request.history.is_some() && lost.is_empty();
 
         // An older backup revives whatever was revoked since, so the operator must accept each loss knowingly.
-        if !lost.is_empty() && loses && self.request.later_changes == LaterChangesPolicy::Keep {
+        if loses && !is_in_history && self.request.later_changes == LaterChangesPolicy::Keep {
             let message = format!(
                 "the backup is at generation {generation}, but the audit log is at {in_log}; these later changes \
                  would be lost:\n  {}",

@@ -72,7 +72,7 @@ pub(super) struct DtaRestoreArgs {
     #[arg(long)]
     pub(super) accept_older: bool,
     /// For a backup from before a reshare: the .history file that today's holders keep with their shares.
-    #[arg(long, value_name = "FILE", value_parser = existing_file, conflicts_with = "new_hsm")]
+    #[arg(long, value_name = "FILE", conflicts_with = "new_hsm")]
     pub(super) history: Option<PathBuf>,
     /// Begin a new log, even if a copy of the old one seems complete.
     #[arg(long, conflicts_with = "audit")]

@@ -197,6 +197,9 @@ impl DtaRestore<'_> {
             error.remedy().unwrap_or_default(),
             Vec::from_iter(tokens).join(" or ")
         );
+        if self.history.is_none() {
+            remedy += ". If a reshare has destroyed the key, ask a holder for their .history file, and pass --history";
+        }
         if manifest.domain.is_some() {
             remedy += ". If no such HSM is left, pass --new-hsm to recover the D-TA with the recovery quorum";
         }

@@ -108,7 +108,7 @@ impl DtaRestore<'_> {
         }
 
         let later = changes_after(log, self.backup.generation(), since, self.history.as_ref())?;
-        if later.is_empty() {
+        if self.history.is_some() && later.is_empty() {
             return Ok(());
         }
         let what = format!(

@@ -109,7 +109,8 @@ impl<'a> ReshareDriver<'a> {
         files
             .find_map(|file| {
                 let path = file.unwrap().path();
-                path.to_string_lossy().ends_with(&wanted).then_some(path)
+                let name = path.file_name().unwrap().to_string_lossy();
+                (name.ends_with(&wanted) && !name.contains("-domain-")).then_some(path.clone())
             })
             .unwrap_or_else(|| panic!("no new share ...{wanted}"))
     }

@@ -142,7 +142,7 @@ fn a_backup_with_a_threshold_share_opens_and_restores() {
     )
     .unwrap();
     assert_eq!(restored.unlock(&key).unwrap(), registry);
-    let relabelled = StateBackup::parse(text.replacen("v4", "v1", 1).as_bytes());
+    let relabelled = StateBackup::parse(text.replacen("v5", "v1", 1).as_bytes());
     assert!(matches!(relabelled, Err(BackupError::Damaged)));
 }
 
