@@ -46,7 +46,7 @@ needs "SoftHSM2 at Debian's path, which the fixtures name" 'test -e /usr/lib/sof
 needs "a disk at /var/tmp, and 4 GB in /dev/shm from which programs can run" \
   '[ $(stat -c %d "$TMPDIR") != $(stat -c %d /var/tmp) ] && [ $(stat -fc %T /var/tmp) != tmpfs ]' \
   '(test(maintenance::off_site::) - test(the_operators_program_counts_) - test(::a_check_) - test(the_customer_gets_))' \
-  '(test(maintenance::incremental_backup::) - test(::a_change_) - test(::the_doctor_))' \
+  maintenance::backup_folder::a_copy_ \
   compat::the_off_site_copy_
 
 needs "root, to become another user" '[ $EUID = 0 ] && setpriv --reuid 47110 --bounding-set=-dac_override true' \

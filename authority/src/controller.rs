@@ -345,6 +345,9 @@ impl Controller {
             OperatorOp::Backup {} => self
                 .backup(controller, operator)
                 .map(OperatorReplyBody::from),
+            OperatorOp::BackupSign { sha256 } => self
+                .sign_backup_index(controller, sha256)
+                .map(OperatorReplyBody::from),
             OperatorOp::LogKey { recipient } => self
                 .export_log_key(controller, operator, &recipient)
                 .map(OperatorReplyBody::from),

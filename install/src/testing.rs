@@ -455,7 +455,7 @@ impl TestDta {
         };
 
         let made = state.backup(&key, metadata, sign_as_node).unwrap();
-        backup::testing::add_dta_set(&self.instance, made.to_bytes(), &self.log_dir())
+        backup::testing::add_dta_set(&self.instance, made.to_bytes(), &self.state_dir())
     }
 
     /// Answers on the operator socket with the status of a sealed authority.
@@ -475,7 +475,7 @@ impl TestDta {
     }
 }
 
-fn sign_as_node(bytes: &[u8]) -> Result<Vec<u8>, Infallible> {
+pub(crate) fn sign_as_node(bytes: &[u8]) -> Result<Vec<u8>, Infallible> {
     let key = key_from_seed(node_key().seed().as_slice());
     Ok(key.sign(bytes).unwrap().to_vec())
 }

@@ -18,7 +18,7 @@ pending() { { dta status --json "${E[@]}" || true; } | jq -ne --argjson want "$1
 
 # The command ends with 6 where the services must be started.
 restore() { mkdir -p east/var/lib; cp -a kept/east/var/lib/dta-hsm east/var/lib/
-  dta restore "$AWAY/east" "${E[@]}" --yes --non-interactive --accept-older --pin-file kept/east/etc/dta/east/pin --tls-cert kept/tls.pem --tls-key kept/tls.key
+  dta restore "$AWAY/east" "${E[@]}" --yes --non-interactive --unsigned-config --accept-older --pin-file kept/east/etc/dta/east/pin --tls-cert kept/tls.pem --tls-key kept/tls.key
   [ $? = 6 ] && serve east hsm authority proxy; }
 check "the off-site backup from before the reshare is restored" restore
 check "an old share unlocks it" unlock old-shares
@@ -34,6 +34,12 @@ check "its old seal key is still there" pending [3,1]
 copies() { dta backup "${E[@]}" && [ ! -e east/etc/dta/east/copy-backup ] && grep -F "$AWAY" east/etc/dta/east/backup.toml &&
   dta restore "$AWAY/east" --check "${E[@]}" && pending [3,1]; }
 check "the old program becomes a setting, the copy goes into the old folder, and that key stays" copies
+old_set=$(basename "$(ls kept/away/east/*.backup | tail -n 1)")
+both_layouts() { [ ! -e east/var/backups/dta/east/log ] && dta audit archive --log "$AWAY/east" --out unpacked &&
+  dta audit verify --log unpacked/log --vkey east/etc/dta/east/authority.vkey &&
+  for folder in "$AWAY/east" east/var/backups/dta/east; do
+    dta restore "$folder" --backup "$old_set" --check --without-hsm --accept-older | grep 'log verifies' || return; done; }
+check "the folder and its copy now have the log in pieces, and still restore their earlier backups" both_layouts
 reshare() { dta reshare "${E[@]}" --yes --last-plan kept/records/east-reshare-3.toml --remove ben --m 1 --share kept/new-shares/*-ann-*.share \
   --holder-key people/holders/ann.holder --passphrase-file kept/passphrase "$@"; }
 refuses() { ! reshare >refusal 2>&1 && grep -e --forget-earlier-backups refusal && dta reshare "${E[@]}" --cancel && pending [3,1]; }

@@ -55,6 +55,8 @@ copy_finding() { { dta doctor --json "${E[@]}" || :; } | jq -r '.findings[] | se
 
 # restore_from FOLDER: destroys the machine, and expects every master key back.
 restore_from() {
+  local id
+  id=$(dta backup inspect --json "$(ls "$1"/*.backup | head -n 1)" | jq -r .authority_id)
   local before
   before=$(commitments)
   # shellcheck disable=SC2086
@@ -62,7 +64,7 @@ restore_from() {
   rm -rf east ann.holder.seen*
   mkdir -p east/var/lib
   cp -a dta-hsm east/var/lib
-  local restore=(dta restore "$1" "${E[@]}" --yes --non-interactive --pin-file pin --self-signed)
+  local restore=(dta restore "$1" "${E[@]}" --yes --non-interactive --pin-file pin --self-signed --authority-id "$id")
   "${restore[@]}" || [ $? = 6 ]
   start
   dta unlock --yes --share east-ceremony/*.share "${holder[@]}" "${E[@]}"

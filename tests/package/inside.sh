@@ -38,7 +38,7 @@ sed -n '/^## A trial/,/^## A real/ s/^# //p' guide.md >commands
 grep -q '^share ' guide.log
 ok "$(wc -l <commands) commands of the guide lead to the first share"
 
-is_silent systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync,log,follow}@east.{service,timer} \
+is_silent systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,sync,log,follow}@east.{service,timer} \
   dta-{hsm,authority,proxy}@east.service dta-{authority,proxy}@east.socket
 ok "systemd-analyze verify has nothing to say"
 
@@ -53,19 +53,18 @@ network=$(readlink "$authority/ns/net")
 exits 1 "Read-only file system" nsenter --mount="$authority/ns/mnt" touch /etc/dta/written
 ok "the units' sandboxes are in force"
 
-# Fill a shard of the log, so that there is one to archive.
+# Fill a shard of the log, so that the backup has a closed one.
 echo "audit_shard_mib = 1" >>/etc/dta/east/authority.toml
 systemctl restart dta-authority@east
 dta unlock --share ceremony/*-1-1.share --holder-key alice.holder >unlock.log 2>&1
 seq -f %064g 20000 >identities
 dta request time-permit --from-file identities --out permits.ndjson >permits.log 2>&1
-rm -f /var/backups/dta/east/*.backup
-systemctl start dta-{backup,verify,archive}@east.service
+systemctl start dta-{backup,verify}@east.service
 backups=(/var/backups/dta/east/*.backup)
 says '^customers  *1,' dta backup inspect "${backups[-1]}"
-archived=(/var/backups/dta/east/audit/*)
-dta audit verify --log "${archived[0]}" --vkey ceremony/authority.vkey >archive.log 2>&1
-ok "the timers' services back up, verify and archive"
+dta audit archive --log /var/backups/dta/east --out unpacked >archive.log 2>&1
+dta audit verify --log unpacked/log/shards/000000000000 --vkey ceremony/authority.vkey >>archive.log 2>&1
+ok "the timers' services back up and verify"
 
 install -Dm644 -t /etc/dta/acme customer.toml
 install -m600 -o dta-sync acme.key /etc/dta/acme

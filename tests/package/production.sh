@@ -17,7 +17,7 @@ operate() {
   typed "$name" "${1#*# }" "${@:2}" >>"$log"
 }
 firing() { on monitor "curl -sS localhost:9090/api/v1/alerts" | jq -e --arg name "$1" 'any(.data.alerts[]; .labels.alertname == $name)'; }
-is_copied() { on "$1" "diff -r --exclude 'last-*' /var/backups/dta*/$1 /mnt/backups/$1" >"$work/copy.log"; }
+is_copied() { on "$1" "diff -r --exclude 'last-*' --exclude kept /var/backups/dta*/$1 /mnt/backups/$1" >"$work/copy.log"; }
 
 # hardware NAME: the flags for what is plugged into a machine. Its HSM outlives it.
 hardware() { echo --bind /dev/fuse --bind "$work/$1.hsm:/srv/hsm" --bind "$work/$1.anchor:/srv/second-disk"; }

@@ -39,7 +39,7 @@ all_is_well() {
     grep -q backup <<<"$timers"
     on "$name" "rm -f /var/backups/dta*/$name/last-copy; systemctl start" $timers
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
-    await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
+    await on "$name" "diff -r --exclude 'last-*' --exclude kept /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
     # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill or records an item in this story.
     local excused="^backup: the recovery quorum's drill is overdue|^kept: no off-site copy is recorded|^copy: the copy may be on a disk"
     [ "$name" != north ] || excused=$OF_A_TRIAL
@@ -151,7 +151,7 @@ for dta in east west north; do
   cp "$work/people/$dta"/* "$work/$dta/root"
   follow "$dta" "$(lines guide/operations/restore.md "Restore from the folder")" "${answers[@]}"
   follow login "$(lines guide/operations/restore.md "If the log is lost")"
-  on "$dta" "dta audit verify --log /var/backups/dta/$dta/old-logs/*/log --vkey /etc/dta/$dta/authority.vkey" >>"$log" 2>&1
+  on "$dta" "cd \$(mktemp -d); dta audit archive --log /var/backups/dta/$dta --out . && dta audit verify --log old-logs/*/log --vkey /etc/dta/$dta/authority.vkey" >>"$log" 2>&1
   done_in 2 "$dta is destroyed, and comes back from its folder"
 done
 

@@ -2,9 +2,11 @@
 //! authority never writes it to a file itself.
 
 use audit::{AuditEvent, OperatorIdentity};
-use base::Hex;
 use base::time::unix_seconds;
-use operator_protocol::operator::{EncodedBackupReply, MAX_REPLY_LEN};
+use base::{Hash, Hex};
+use operator_protocol::operator::{
+    EncodedBackupReply, INDEX_PURPOSE, IndexSignatureReply, MAX_REPLY_LEN,
+};
 use operator_protocol::transcript::TOOL;
 use state::backup::{BackupMetadata, CreateBackupError, MAX_BACKUP_LEN};
 use wire::api::{AuthorityIdHex, RecipientHex};
@@ -56,6 +58,22 @@ impl Controller {
 
         let (document, trailer) = backup.lines();
         Ok(EncodedBackupReply::new(document, trailer, &backup.sha256()))
+    }
+
+    /// Signs the index of a backup, and with it the configuration that a restore installs.
+    pub(crate) fn sign_backup_index(
+        &self,
+        controller: &ControllerState,
+        sha256: Hash,
+    ) -> Result<IndexSignatureReply, Problem> {
+        controller.phase.ensure_unlocked()?;
+
+        let signed = self.shared.token.sign(&INDEX_PURPOSE.frame(&sha256.0));
+        let signature = signed.map_err(|error| HsmTokenError::Hsm(error).problem())?;
+        let signature = signature.try_into().map(Hex).map_err(|_| {
+            Problem::new(ProblemType::Internal, "the HSM's signature is not 64 bytes")
+        })?;
+        Ok(IndexSignatureReply { signature })
     }
 
     /// Exports the log key to an operator. That key decrypts nothing, but lets an auditor test identities against the

@@ -121,6 +121,9 @@ fn a_sealed_authority_opens_no_change_and_exports_nothing() {
         rig.open_reshare_op(&rig.hsm.token_choice()),
         OperatorOp::HsmReclaim {},
         OperatorOp::Backup {},
+        OperatorOp::BackupSign {
+            sha256: base::sha256(b"an index"),
+        },
         OperatorOp::LogKey {
             recipient: RecipientKey::derive(&[1; 32]).public(),
         },

@@ -279,6 +279,12 @@ impl LogReader {
         skipped.map_err(|error| (self.path.clone(), error))
     }
 
+    /// As [`JournalReader::skip_from_end`].
+    pub fn skip_from_end(&mut self, index: u64) -> Result<(), ShardReadError> {
+        let skipped = self.current.skip_from_end(index);
+        skipped.map_err(|error| (self.path.clone(), error))
+    }
+
     /// The path of the journal being read.
     pub fn path(&self) -> &Path {
         &self.path

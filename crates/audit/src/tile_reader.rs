@@ -166,7 +166,7 @@ impl TileReader {
     }
 
     /// Like [`TileReader::entry`], for entries of one bundle, which it reads once.
-    pub(crate) fn entries(&mut self, range: Range<u64>) -> Result<Vec<Vec<u8>>, TileError> {
+    pub fn entries(&mut self, range: Range<u64>) -> Result<Vec<Vec<u8>>, TileError> {
         if range.is_empty() {
             return Ok(Vec::new());
         }

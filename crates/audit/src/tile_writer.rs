@@ -75,12 +75,6 @@ impl TileWriter {
         Ok(writer)
     }
 
-    /// Writes all further tiles below another directory.
-    pub fn writing_to(mut self, directory: &Path) -> Self {
-        directory.clone_into(&mut self.directory);
-        self
-    }
-
     /// How many entries the tiles cover.
     pub fn size(&self) -> u64 {
         self.size
@@ -88,18 +82,20 @@ impl TileWriter {
 
     /// Adds the next entry and writes the tiles that it completes. Do not use the writer after an error.
     pub fn push(&mut self, entry: &[u8]) -> io::Result<()> {
-        let index = self.size;
-        let mut hash = leaf_hash(entry);
         self.push_to_bundle(entry);
-        self.size += 1;
-        if self.size.is_multiple_of(TILE_WIDTH) {
+        if (self.size + 1).is_multiple_of(TILE_WIDTH) {
             let bundle = std::mem::take(&mut self.bundle);
-            if self.has_bundle(index / TILE_WIDTH) {
-                self.write_full(TileContent::Entries, index / TILE_WIDTH, &bundle)?;
+            if self.has_bundle(self.size / TILE_WIDTH) {
+                self.write_full(TileContent::Entries, self.size / TILE_WIDTH, &bundle)?;
             }
         }
+        self.push_hash(leaf_hash(entry))
+    }
 
-        let mut tile_index = index;
+    /// Adds only the leaf hash of the next entry, whose whole bundle is not written.
+    pub fn push_hash(&mut self, mut hash: [u8; 32]) -> io::Result<()> {
+        let mut tile_index = self.size;
+        self.size += 1;
         for level in 0.. {
             if level == self.levels.len() {
                 self.levels.push(Vec::new());

@@ -13,11 +13,12 @@ use base::files::low_level;
 use serde::Serialize;
 
 use crate::log_copy::copy_shard;
-use crate::{LogVerifyError, LogVerifyOptions, verify};
+use crate::{LogVerifyError, LogVerifyOptions, LogVerifyReport, verify};
 use audit::files::{self, CHECKPOINT, JOURNAL};
 use audit::journal_reader::JournalItem;
 use audit::shards::{self, LogReader, LogShard, SHARDS, ShardReadError};
 use audit::tile::{TILE_WIDTH, TileContent, TileId};
+use audit::tile_writer::TileWriter;
 use audit::{ReadProgress, Timestamp, VerifierKey};
 
 /// An archived shard.
@@ -50,43 +51,30 @@ pub fn archive(
     remove_before: Option<Timestamp>,
     progress: Option<&mut dyn FnMut(ReadProgress)>,
 ) -> Result<Vec<ArchivedShard>, ArchiveError> {
-    let mut closed = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
-
+    let found = shards::find(directory, &[]).map_err(LogVerifyError::from_path_error)?;
     // The last shard is still being written.
-    closed.pop();
+    let closed = &found[..found.len() - 1];
 
     let options = LogVerifyOptions {
         progress,
         ..LogVerifyOptions::default()
     };
-    let mut is_whole_verified = false;
-    if remove_before.is_some() && !closed.is_empty() {
-        let report = verify(directory, key, options)?;
-
-        // Once a shard is removed, only the tiles can prove that its entries are in the log.
-        if report.tiles.is_none() || report.underived_tile.is_some() {
-            return Err(ArchiveError::NoTiles {
-                path: directory.to_owned(),
-            });
-        }
-        is_whole_verified = true;
-        // Tiles are not synced when written. Sync them now, because they will be the log's only record of the removed
-        // entries.
-        low_level::sync_tree(directory).map_err(ArchiveError::io(directory))?;
-    }
+    let mut whole = match remove_before.is_some() && !closed.is_empty() {
+        true => Some(verify(directory, key, options)?),
+        false => None,
+    };
 
     let mut archived = Vec::with_capacity(closed.len());
     let mut may_remove = true;
-    for shard in &closed {
+    for (shard, next) in closed.iter().zip(&found[1..]) {
         let (path, was_there) = copy_to_archive(shard, to)?;
         let (end, time) = match verify(&path, key, LogVerifyOptions::default()) {
             Ok(report) => (report.size, report.last),
             Err(error) if error.is_unsigned() => {
                 // The HSM that signed this checkpoint has since been removed. The next shard begins with the
                 // checkpoint, so later checkpoints authenticate it.
-                if !is_whole_verified {
-                    verify(directory, key, LogVerifyOptions::default())?;
-                    is_whole_verified = true;
+                if whole.is_none() {
+                    whole = Some(verify(directory, key, LogVerifyOptions::default())?);
                 }
                 read_to_end(&shard.directory).map_err(LogVerifyError::from_path_error)?
             }
@@ -96,8 +84,8 @@ pub fn archive(
 
         // Once one shard stays, all later ones stay too, so that the log has no gaps.
         may_remove &= remove_before.is_some_and(|before| time < before);
-        if may_remove {
-            remove(directory, shard, end).map_err(ArchiveError::io(&shard.directory))?;
+        if may_remove && let Some(report) = &whole {
+            remove_verified(directory, report, shard, next)?;
         }
 
         archived.push(ArchivedShard {
@@ -111,6 +99,46 @@ pub fn archive(
     }
 
     Ok(archived)
+}
+
+/// Verifies the log, and removes all of these shards but the last. They are its oldest, and the caller has their copies.
+pub(crate) fn remove_shards(
+    directory: &Path,
+    key: &VerifierKey,
+    shards: &[LogShard],
+) -> Result<(), ArchiveError> {
+    if shards.len() < 2 {
+        return Ok(());
+    }
+    let report = verify(directory, key, LogVerifyOptions::default())?;
+    (shards.windows(2)).try_for_each(|pair| remove_verified(directory, &report, &pair[0], &pair[1]))
+}
+
+/// Removes the oldest shard of a log that has verified with this `report`.
+fn remove_verified(
+    directory: &Path,
+    report: &LogVerifyReport,
+    shard: &LogShard,
+    next: &LogShard,
+) -> Result<(), ArchiveError> {
+    // Once a shard is removed, only the tiles can prove that its entries are in the log. Later tiles may be missing,
+    // as they are on the full disk that this is meant to free.
+    let has_tiles = report.underived_tile.as_ref().is_none_or(|path| {
+        let tile = path
+            .strip_prefix(directory)
+            .ok()
+            .and_then(TileId::from_path);
+        tile.is_some_and(|tile| tile.min_log_size() > next.first)
+    });
+    if !has_tiles || TileWriter::resume(directory, &next.tree_before).is_err() {
+        return Err(ArchiveError::NoTiles {
+            path: directory.to_owned(),
+        });
+    }
+
+    // Tiles are not synced when they are written.
+    low_level::sync_tree(directory).map_err(ArchiveError::io(directory))?;
+    remove(directory, shard, next.first).map_err(ArchiveError::io(&shard.directory))
 }
 
 /// Replaces each archive among these directories with its shards, oldest first. Any other directory stays, so that its
@@ -325,13 +353,13 @@ impl ArchiveError {
                 Some("pass --out a directory outside the log, ideally on another disk")
             }
             Self::NoTiles { .. } => Some(
-                "start the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
+                "restart the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
                  shards were removed earlier; then run this command again",
             ),
         }
     }
 
-    fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
         move |source| Self::Io { path, source }
     }

@@ -9,8 +9,8 @@ mod filter;
 mod locate_tampering;
 mod log_copy;
 mod log_key_file;
-mod mirror;
-mod mirror_extension;
+mod log_pieces;
+mod pieces;
 mod plausibility;
 mod proof;
 pub mod report;
@@ -25,8 +25,8 @@ pub use entry_readers::{SignedEntries, UnverifiedEntries, VerifiedEntries, read_
 pub use filter::{EntryFilter, EntryOutcome, UnknownOutcomeError, named_holders};
 pub use log_copy::{anchored_checkpoint, copy_log};
 pub use log_key_file::{LogKeyFile, LogKeyFileError, MAX_LOG_KEY_FILE_LEN};
-pub use mirror::{MirrorOutcome, mirror};
-pub use mirror_extension::{JournalTail, MirrorExtension};
+pub use log_pieces::{LogPieces, continues};
+pub use pieces::{Piece, PiecedFile};
 pub use plausibility::ImpossibleEntry;
 pub use proof::{
     BuildProofError, ConsistencyProof, InclusionProof, InvalidProofError, MAX_PROOF_BYTES,

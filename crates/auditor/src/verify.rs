@@ -28,6 +28,9 @@ pub struct LogVerifyOptions<'a> {
     /// A checkpoint up to which the log is already verified. For the entries it covers, only the tile hashes are read.
     /// If those do not match it, all entries are read.
     pub from: Option<(PathBuf, Checkpoint)>,
+    /// Finds the end of `from` by a search from the journal's end, and believes the index in the record that it finds.
+    /// This is only for one's own journal, and saves reading all of it.
+    pub seeks_from_end: bool,
     /// Directories of closed shards that are stored elsewhere, or of whole archives.
     pub shards: Vec<PathBuf>,
     /// Called periodically.
@@ -137,6 +140,7 @@ pub fn verify(
         },
         checkpoints,
         seen,
+        seeks_from_end: options.seeks_from_end,
     };
     let report = verifier.run_from(from, &mut options.progress);
     let report = report.map_err(|error| {
@@ -186,6 +190,7 @@ struct LogVerifier<'a> {
     /// The log's own checkpoint comes first.
     checkpoints: Vec<(PathBuf, Checkpoint)>,
     seen: usize,
+    seeks_from_end: bool,
 }
 
 impl LogVerifier<'_> {
@@ -258,9 +263,11 @@ impl LogVerifier<'_> {
         }
         skipped?;
 
-        reader
-            .skip_to(begin)
-            .map_err(LogVerifyError::from_path_error)?;
+        match self.seeks_from_end && begin > reader.journal().index() {
+            true => reader.skip_from_end(begin),
+            false => reader.skip_to(begin),
+        }
+        .map_err(LogVerifyError::from_path_error)?;
         let call = progress.as_deref_mut();
         let reporter =
             ProgressReporter::new(call.map(|call| call as &mut dyn FnMut(ReadProgress)), total);

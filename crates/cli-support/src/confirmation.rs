@@ -32,6 +32,7 @@ pub enum Question {
     LockForGood,
 
     // A restore, and a removal.
+    TrustAuthorityId,
     Restore,
     Recover,
     TakeOverHsm,
@@ -83,6 +84,7 @@ impl Question {
             }
             Self::LockForGood => "Lock it anyway?",
 
+            Self::TrustAuthorityId => "Is it the same authority id?",
             Self::Restore => "Restore it?",
             Self::Recover => "Recover the D-TA with this plan?",
             Self::TakeOverHsm => "Are this D-TA's other machines permanently shut down?",
@@ -128,6 +130,7 @@ impl Question {
             Self::DeclareHsmGone => "--yes SERIAL",
             Self::RemoveInstance => "--yes with the instance's name",
             Self::DrillOwnCopy => "--own-copy",
+            Self::TrustAuthorityId => "--authority-id",
             Self::TakeOverHsm => "--take-over-hsm",
             Self::GrantHsmAccess => "--hsm-group or --hsm-writable as shown above",
             _ => "--yes",

@@ -29,12 +29,6 @@ pub struct BackupStamp {
     pub fingerprint: Hash,
     /// The hashes of the state's file and of the configuration's.
     pub sha256: [Hash; 2],
-    /// If this backup has only added to the folder's copy of the log: the last backup that has copied it anew.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub base: Option<String>,
-    /// In the record of a copy: only what was new since the copy before was read back.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub incremental: bool,
     /// In the record of a copy: its directory may be a disk or a write cache of this machine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,
@@ -60,11 +54,6 @@ impl BackupEvent {
 }
 
 impl BackupStamp {
-    /// The name of the full backup that this one is, or builds on.
-    pub fn full_backup(&self) -> &str {
-        self.base.as_deref().unwrap_or(&self.backup)
-    }
-
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let contents: Self = serde_json::from_str(&base::text::decode(bytes).ok()?).ok()?;
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-.".contains(it);
@@ -242,9 +231,9 @@ mod tests {
         let read = |text: &str| BackupStamp::parse(text.as_bytes()).map(|it| it.to_line());
         assert_eq!(read(&line).as_ref(), Some(&line));
 
+        // Release 0.10.0 wrote these members too.
         let more = r#"],"base":"nightly-2027-03-02T020000.db","incremental":true}"#;
-        let incremental = line.replace("]}", more);
-        assert_eq!(read(&incremental), Some(incremental));
+        assert_eq!(read(&line.replace("]}", more)).as_ref(), Some(&line));
 
         let more = format!(r#"],"local":true,"off_site":{{"at":7,"fingerprint":"{hash}"}}}}"#);
         let local = line.replace("]}", &more);

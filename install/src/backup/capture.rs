@@ -136,6 +136,7 @@ impl ConfigBackup {
             units,
             hsm_instances,
             hsm_serials,
+            signed_by: None,
         })
     }
 

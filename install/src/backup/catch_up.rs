@@ -24,7 +24,7 @@ use super::freshness::{BackupFreshness, LiveStateSummary};
 use super::{
     BackupScope, BackupSet, add_set, find_instance_with_folder, off_site, print_what_to_keep,
 };
-use crate::restore::is_restore_using_folder;
+use crate::intent;
 
 /// In seconds. Each backup of a login service copies its whole database, so a busy help desk must not start one a minute.
 const MIN_RESTRICTION_BACKUP_AGE: u64 = 240;
@@ -47,7 +47,7 @@ pub fn back_up_change(socket: &OperatorSocketArgs, is_changed: bool) {
         BackupFreshness::Outdated => is_changed || !live.is_sealed,
         BackupFreshness::Unknown => is_changed,
     };
-    if !is_due || !is_changed && is_restore_using_folder(&instance, InstanceKind::Dta) {
+    if !is_due || !is_changed && intent::is_running(&instance) {
         return;
     }
 
@@ -214,7 +214,7 @@ fn back_up_and_start_copy(instance: &Instance) -> Result {
 /// The job of `dta-catch-up@NAME.timer`: starts the unit of the backup or of the copy, if either is outdated.
 pub fn catch_up(args: &InstanceArgs) -> Result {
     let (instance, kind) = find_instance_with_folder(args)?;
-    if !instance.has_systemd() || is_restore_using_folder(&instance, kind) {
+    if !instance.has_systemd() || intent::is_running(&instance) {
         return Ok(());
     }
 

@@ -8,7 +8,7 @@ use base::{Hash, Result};
 use cli_support::{
     Instance, InstanceKind, PATH_PREFIXES, ServerRole, parse_instance_name, settings,
 };
-use quorum::FormatVersion1;
+use quorum::{AuthorityId, FormatVersion1};
 use serde::{Deserialize, Serialize};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
@@ -41,6 +41,9 @@ pub struct ConfigBackup {
     /// With `hsm_instances`: the instance of each HSM, by serial number. Their tokens may have the same label.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) hsm_serials: BTreeMap<String, String>,
+    /// The D-TA whose signature on this configuration a restore has verified.
+    #[serde(skip)]
+    pub(crate) signed_by: Option<AuthorityId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,6 +147,7 @@ impl ConfigBackup {
             units: Vec::new(),
             hsm_instances: Vec::new(),
             hsm_serials: BTreeMap::new(),
+            signed_by: None,
         }
     }
 

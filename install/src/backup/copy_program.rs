@@ -15,7 +15,7 @@ use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP
 use rustix::process::geteuid;
 use server_support::backup_stamps::BackupStamp;
 
-use super::mirror::read_error;
+use super::copy::read_error;
 use super::off_site::{FolderVersion, POLL_INTERVAL, lock};
 use super::real_path;
 
@@ -114,9 +114,9 @@ impl CopyProgram {
         // Given a link, a tool might copy only the link, and succeed.
         let folder = real_path(&instance.backup_folder(kind));
         loop {
-            let version = FolderVersion::read(&folder, None)?;
+            let version = FolderVersion::read(&folder)?;
             let outcome = run_custom(instance, &folder);
-            if FolderVersion::read(&folder, None)? == version {
+            if FolderVersion::read(&folder)? == version {
                 return outcome.map(|()| version.stamp);
             }
         }

@@ -12,9 +12,8 @@ use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::{BackupStamp, BackupStampFile, COPY_SETTINGS_FILE};
 
-use super::BackupScope;
+use super::copy::read_error;
 use super::copy_program::CopyProgram;
-use super::mirror::read_error;
 use super::mount_task::MountTask;
 use super::off_site::lock;
 use super::watchdog::STALL_TIMEOUT;
@@ -61,14 +60,13 @@ impl CopyTarget {
         &self,
         instance: &Instance,
         kind: InstanceKind,
-        scope: BackupScope,
     ) -> Result<Option<BackupStamp>> {
         match self {
             Self::Directory(directory) => {
                 // One copy at a time. The folder's own lock would keep backups out, and a child that hangs would keep
                 // its locks.
                 let _lock = lock(&instance.config_dir())?;
-                MountTask::Copy(scope).run(instance, kind, directory, STALL_TIMEOUT)
+                MountTask::Copy.run(instance, kind, directory, STALL_TIMEOUT)
             }
             Self::Program(program) => program.run(instance, kind),
         }

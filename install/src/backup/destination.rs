@@ -3,25 +3,22 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use audit::files::read_if_exists;
 use base::error::{conflict, refused};
 use base::files::low_level;
 use base::paths::shell_quote;
-use base::time::unix_seconds;
 use base::{Error, Result};
+use ceremony::cli::backup::read_backup;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_USER};
-use server_support::backup_stamps::{BackupStamp, BackupStampFile, MAX_STAMP_LEN};
+use operator_protocol::log_names::AUDIT_DIR;
+use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 
-use super::backup_set::file_timestamp;
-use super::increment::Increment;
-use super::mirror::{Mirror, damaged_error, hash_from_disk, read_error};
+use super::copy::{copy_folder, damaged_error, hash_from_disk, read_error, verify_copy};
 use super::mount::ensure_not_in_memory;
-use super::off_site::{FolderVersion, is_rolled_back, stamped_name};
 use super::watchdog::Progress;
-use super::{BackupScope, BackupSet, INSTANCE_ID_FILE, VKEY_FILE, file_name, origin_in, real_path};
-
-/// In the destination: the files that a copy has overwritten or removed, by time.
-const REPLACED_DIR: &str = "replaced";
+use super::{BackupSet, INSTANCE_ID_FILE, PIECES_DIR, VKEY_FILE, file_name, origin_in, real_path};
+use crate::facts;
 
 /// A directory on another machine's disk, and the instance that is copied there.
 #[derive(Clone, Debug)]
@@ -51,22 +48,22 @@ impl Destination {
     }
 
     /// Refuses a destination to which no program should copy.
-    pub(super) fn check(&self, progress: &Progress) -> Result {
+    pub(super) fn check(&self) -> Result {
         let copy = self.copy_path();
         self.ensure_another_disk(&copy)?;
-        self.ensure_replaceable(&copy, progress)?;
+        self.ensure_continued(&copy)?;
         // The operator's own program may copy the folder's contents instead of the folder. A directory that
-        // cannot be listed is usable, because only the copy's own folder is replaced.
+        // cannot be listed is usable, because only the copy's own folder is written.
         if BackupSet::list(&self.directory).is_ok_and(|sets| !sets.is_empty()) {
-            self.ensure_replaceable(&self.directory, progress)?;
+            self.ensure_continued(&self.directory)?;
         }
 
         ensure_not_in_memory(&copy)
     }
 
     /// Like [`Self::check`], before a program copies. A directory that has had a copy and is empty has lost its mount.
-    pub(super) fn check_for_program(&self, progress: &Progress) -> Result {
-        self.check(progress)?;
+    pub(super) fn check_for_program(&self) -> Result {
+        self.check()?;
 
         let has_copied = BackupStampFile::LastOffsiteCopy
             .path(&self.folder())
@@ -82,106 +79,37 @@ impl Destination {
     }
 
     /// Copies the folder, and reads it back. Returns the stamp that records the copy.
-    pub(super) fn copy(
-        &self,
-        scope: BackupScope,
-        progress: &Progress,
-    ) -> Result<Option<BackupStamp>> {
-        self.access(progress, |mirror| self.copy_until_consistent(mirror, scope))
+    pub(super) fn copy(&self, progress: &Progress) -> Result<Option<BackupStamp>> {
+        self.access(|folder, copy| {
+            // A later backup may be copied too, and is recorded by its own copy.
+            let stamp = BackupStampFile::LastBackup.read(folder);
+            ensure_has_backup(folder, stamp.as_ref(), progress)?;
+            copy_folder(folder, copy, &|| progress.report())?;
+            ensure_has_backup(copy, stamp.as_ref(), progress)?;
+            Ok(stamp)
+        })
     }
 
     /// Fails unless the destination has every file of the folder.
     pub(super) fn read_back_folder(&self, progress: &Progress) -> Result {
-        self.access(progress, |mirror| mirror.verify())
+        self.access(|folder, copy| verify_copy(folder, copy, &|| progress.report()))
     }
 
     /// Fails unless the destination has the backup that `stamp` names.
     pub(super) fn read_back(&self, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
-        self.access(progress, |mirror| {
-            ensure_has_backup(mirror.copy, stamp, progress)
-        })
+        self.access(|_, copy| ensure_has_backup(copy, stamp, progress))
     }
 
     /// Checks that the disk is mounted and the copy is this instance's, and then runs `work` as the user who copies.
-    fn access<T: Send>(
-        &self,
-        progress: &Progress,
-        work: impl FnOnce(&Mirror) -> Result<T> + Send,
-    ) -> Result<T> {
+    fn access<T: Send>(&self, work: impl FnOnce(&Path, &Path) -> Result<T> + Send) -> Result<T> {
         self.instance.run_as_user(OFFSITE_BACKUP_USER, || {
             let copy = self.copy_path();
             self.ensure_another_disk(&copy)?;
             self.ensure_mounted(&copy)?;
-            self.ensure_replaceable(&copy, progress)?;
+            self.ensure_continued(&copy)?;
             ensure_not_in_memory(&copy)?;
-
-            let mirror = Mirror {
-                folder: &self.folder(),
-                copy: &copy,
-                progress,
-                increment: None,
-            };
-            work(&mirror).map_err(|error| self.with_default_remedy(error))
+            work(&self.folder(), &copy).map_err(|error| self.with_default_remedy(error))
         })
-    }
-
-    /// No lock keeps backups out meanwhile, because a slow destination must not delay them.
-    fn copy_until_consistent(
-        &self,
-        mirror: &Mirror,
-        scope: BackupScope,
-    ) -> Result<Option<BackupStamp>> {
-        let Mirror {
-            folder, progress, ..
-        } = *mirror;
-
-        let mut may_be_incremental = scope == BackupScope::Incremental;
-        let copied = loop {
-            let version = FolderVersion::read(folder, Some(progress))?;
-            let increment = version.stamp.as_ref().filter(|_| may_be_incremental);
-            let increment =
-                increment.and_then(|stamp| Increment::find(folder, mirror.copy, stamp, progress));
-            let incremental = increment.is_some();
-            let mirror = Mirror {
-                increment: increment.as_ref(),
-                ..*mirror
-            };
-
-            // A folder that is empty or damaged must not replace a good copy.
-            let staged = ensure_has_backup(folder, version.stamp.as_ref(), progress)
-                .and_then(|()| mirror.stage());
-            if FolderVersion::read(folder, Some(progress))? != version {
-                continue;
-            }
-
-            match staged.and_then(|it| mirror.commit(&it, &self.replaced_dir(mirror.copy))) {
-                // Some file systems cannot append to a file.
-                Err(_) if incremental => may_be_incremental = false,
-                Err(error) => break Err(error),
-                Ok(()) => {
-                    break Ok(version.stamp.map(|stamp| BackupStamp {
-                        incremental,
-                        ..stamp
-                    }));
-                }
-            }
-        };
-
-        mirror.discard_staged();
-        copied
-    }
-
-    /// A new directory for what a copy replaces now.
-    fn replaced_dir(&self, copy: &Path) -> PathBuf {
-        let time = format!(
-            "{}.{:09}",
-            file_timestamp(unix_seconds()),
-            time::OffsetDateTime::now_utc().nanosecond()
-        );
-        self.directory
-            .join(REPLACED_DIR)
-            .join(time)
-            .join(file_name(copy))
     }
 
     fn folder(&self) -> PathBuf {
@@ -220,67 +148,53 @@ impl Destination {
         self.directory.is_dir() && device(&self.directory) != device(&self.directory.join(".."))
     }
 
-    /// Refuses a `copy` that is not this instance's, or that has a backup which this machine lacks.
-    fn ensure_replaceable(&self, copy: &Path, progress: &Progress) -> Result {
+    /// Refuses a `copy` whose newest backup this machine has never had. That backup may be the last one with some key,
+    /// as after a rollback or a restore from another copy, and a restore would pass it over for the later ones.
+    fn ensure_continued(&self, copy: &Path) -> Result {
         let found = low_level::entries(copy)
             .map_err(|it| self.with_default_remedy(read_error(copy)(it)))?;
-        if found.iter().all(|entry| file_name(entry).starts_with('.')) {
-            return Ok(());
-        }
-
-        if !self.owns(copy, progress) {
-            let contents = match BackupSet::list(copy)?.last() {
-                Some(set) => format!("the backups of another {}", set.kind.noun()),
-                None => "files that are not this instance's backups".to_owned(),
-            };
-            return Err(refused(format!("{} contains {contents}", copy.display())).remedy_is(
+        let foreign_error = |contents: &str| {
+            refused(format!("{} contains {contents}", copy.display())).remedy_is(
                 "copy to another directory. If nothing else uses that one, as after `dta remove`, rename the \
                  off-site folder, and copy again",
-            ));
-        }
-
-        // A machine that has gone back to a snapshot would replace the only backups that have the newer keys.
-        let stamp = BackupStampFile::LastBackup.path(copy);
-        if found.contains(&stamp) {
-            low_level::open_regular(&stamp)
-                .map_err(|it| self.with_default_remedy(read_error(&stamp)(it)))?;
-        }
-        match stamped_name(BackupStampFile::LastBackup, copy) {
-            Some(theirs) if is_rolled_back(&self.folder(), &theirs) => {
-                Err(self.later_backup_error(copy, &theirs))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether `copy` has this instance's identity. A copy whose identity is missing or damaged is this instance's if
-    /// its newest backup is.
-    fn owns(&self, copy: &Path, progress: &Progress) -> bool {
-        let folder = self.folder();
-        let identity = |directory: &Path| match self.kind {
-            InstanceKind::Dta => origin_in(&directory.join(VKEY_FILE)).map(String::into_bytes),
-            InstanceKind::Login => {
-                low_level::read_regular(&directory.join(INSTANCE_ID_FILE), MAX_STAMP_LEN).ok()
-            }
+            )
         };
-        let own = identity(&folder).or_else(|| identity(&self.instance.config_dir()));
-        if own.is_some() && own == identity(copy) {
-            return true;
+
+        for theirs in BackupSet::list(copy)?.iter().rev() {
+            if theirs.id()?.is_none() {
+                continue;
+            }
+            if theirs.is_known_in(&self.folder())? {
+                return Ok(());
+            }
+
+            let ours = BackupSet::list(&self.folder())?.pop();
+            let ours = (ours.as_ref().and_then(owner_of))
+                .or_else(|| origin_in(&self.instance.etc(VKEY_FILE)));
+            return Err(match ours == owner_of(theirs) {
+                true => self.later_backup_error(copy, &file_name(&theirs.state_file())),
+                false => foreign_error(&format!("the backups of another {}", theirs.kind.noun())),
+            });
         }
 
-        let mut states = BackupSet::list(copy)
-            .unwrap_or_default()
-            .into_iter()
-            .map(|set| set.state_file());
-        let Some(newest) = states.rfind(|state| state.exists()) else {
-            return false;
-        };
-        let hash = |file: &Path| hash_from_disk(file, progress).ok();
-        let recorded = BackupStampFile::LastOffsiteCopy.read(&folder);
-        hash(&newest).is_some_and(|theirs| {
-            recorded.is_some_and(|stamp| stamp.sha256[0] == theirs)
-                || hash(&folder.join(file_name(&newest))) == Some(theirs)
-        })
+        // A first copy that was cut short has begun with one of these.
+        let first = [
+            INSTANCE_ID_FILE,
+            PIECES_DIR,
+            VKEY_FILE,
+            AUDIT_DIR,
+            "kept",
+            "last-",
+            "nightly-",
+        ];
+        let names = Vec::from_iter(found.iter().map(|entry| file_name(entry)));
+        let has_begun = first
+            .iter()
+            .any(|it| names.iter().any(|name| name.starts_with(it)));
+        match has_begun || names.iter().all(|name| name.starts_with('.')) {
+            true => Ok(()),
+            false => Err(foreign_error("files that are not this instance's backups")),
+        }
     }
 
     /// The refusal of a `copy` that has the backup `theirs`, which this machine lacks.
@@ -335,6 +249,17 @@ impl Destination {
     }
 }
 
+/// The origin of a D-TA's log, or the instance id in a login service's folder.
+fn owner_of(set: &BackupSet) -> Option<String> {
+    match set.kind {
+        InstanceKind::Dta => {
+            let backup = read_backup(&set.state_file()).ok()?;
+            Some(format!("dta/{}", backup.chain().authority_id()))
+        }
+        InstanceKind::Login => read_if_exists(&set.folder().join(INSTANCE_ID_FILE)).ok()?,
+    }
+}
+
 /// Fails unless `directory` has the two files that `stamp` names. A login service without a recovery key has no stamp.
 fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
     let set = stamp.and_then(|stamp| BackupSet::from_file(&directory.join(&stamp.backup)));
@@ -352,7 +277,7 @@ fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &P
         .iter()
         .zip(stamp.sha256)
     {
-        if !file.exists() || hash_from_disk(file, progress)? != hash {
+        if !facts::exists(file)? || hash_from_disk(file, &|| progress.report())? != hash {
             return Err(damaged_error(file));
         }
     }
@@ -379,8 +304,7 @@ mod tests {
     use crate::testing::{TestDta, TestMachine, assert_refused};
 
     fn replaceable(instance: &Instance, kind: InstanceKind, copy: &Path) -> Result {
-        let destination = Destination::new(instance, kind, copy);
-        destination.ensure_replaceable(copy, &Progress::to_parent())
+        Destination::new(instance, kind, copy).ensure_continued(copy)
     }
 
     fn copy_of(folder: &Path, copy: PathBuf) -> PathBuf {
@@ -402,7 +326,9 @@ mod tests {
         let copy = copy_of(&dta.folder(), dta.machine.path("copy"));
         replaceable(&dta.instance, InstanceKind::Dta, &copy).unwrap();
 
-        std::fs::remove_file(set.state_file()).unwrap();
+        set.remove().unwrap();
+        dta.log_change(0);
+        dta.back_up();
         let checked = replaceable(&dta.instance, InstanceKind::Dta, &copy);
         assert_refused(checked, "--replace --log-is-lost");
 
@@ -414,26 +340,23 @@ mod tests {
     }
 
     #[test]
-    fn a_login_service_knows_its_copy_by_its_id_or_else_by_the_newest_backup() {
-        let machine = TestMachine::with_login_files();
-        let login = machine.instance("login");
-        recovery_key::configure(&login, &machine.path("key")).unwrap();
-        let state = file_name(&add_login_set(&login).state_file());
-        let folder = login.backup_folder(InstanceKind::Login);
-        let copy = copy_of(&folder, machine.path("copy"));
-        let check = || replaceable(&login, InstanceKind::Login, &copy);
+    fn a_login_service_tells_another_ones_copy_from_its_own_later_one() {
+        let logins = [(); 2].map(|()| {
+            let machine = TestMachine::with_login_files();
+            let login = machine.instance("login");
+            recovery_key::configure(&login, &machine.path("key")).unwrap();
+            let id = add_login_set(&login).folder().join(INSTANCE_ID_FILE);
+            (machine, login, id)
+        });
+        let [(machine, login, ours), (_, other, theirs)] = &logins;
+        let copy = other.backup_folder(InstanceKind::Login);
+        let check = || replaceable(login, InstanceKind::Login, &copy);
 
-        machine.write(folder.join(INSTANCE_ID_FILE), "ours");
-        check().unwrap();
-
-        // Another login service has made its backup in the same second.
-        machine.write(copy.join(state), "another database");
+        machine.write(ours, "ours");
+        machine.write(theirs, "theirs");
         assert_refused(check(), "contains the backups of another login service");
-        machine.write(copy.join(INSTANCE_ID_FILE), "theirs");
-        assert_refused(check(), "contains the backups of another login service");
-
-        machine.write(copy.join(INSTANCE_ID_FILE), "ours");
-        check().unwrap();
+        machine.write(theirs, "ours");
+        assert_refused(check(), "which is not on this machine");
     }
 
     #[test]
@@ -462,7 +385,7 @@ mod tests {
         let copy_to = |directory: &Path| {
             std::fs::create_dir_all(directory.join("east")).unwrap();
             Destination::new(&dta.instance, InstanceKind::Dta, directory)
-                .copy(BackupScope::Full, &Progress::to_parent())
+                .copy(&Progress::to_parent())
         };
         assert_refused(
             copy_to(&dta.machine.path("mnt")),
@@ -475,37 +398,5 @@ mod tests {
             false => "is in this machine's memory",
         };
         assert_refused(copy_to(memory.path()), reason);
-    }
-
-    #[test]
-    fn a_copy_that_a_backup_overtakes_begins_again() {
-        let dta = TestDta::new();
-        dta.back_up();
-        let (folder, copy) = (dta.folder(), dta.machine.path("mnt/east"));
-        std::fs::create_dir_all(&copy).unwrap();
-        let destination = Destination::new(&dta.instance, InstanceKind::Dta, &copy.join(".."));
-
-        // Without room in the channel, the copy pauses at each report until it is received.
-        let (sender, reports) = std::sync::mpsc::sync_channel(0);
-        let (stamp, later) = std::thread::scope(|scope| {
-            let copier = scope.spawn(|| {
-                let mirror = Mirror {
-                    folder: &folder,
-                    copy: &copy,
-                    progress: &Progress(sender),
-                    increment: None,
-                };
-                let stamp = destination.copy_until_consistent(&mirror, BackupScope::Full);
-                mirror.verify().and(stamp)
-            });
-
-            while entries(&copy).unwrap().is_empty() {
-                reports.recv().unwrap();
-            }
-            let later = dta.back_up();
-            reports.iter().for_each(drop);
-            (copier.join().unwrap().unwrap(), later)
-        });
-        assert_eq!(stamp.unwrap().backup, file_name(&later.state_file()));
     }
 }

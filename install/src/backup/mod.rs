@@ -1,21 +1,21 @@
 //! The backup folder: all that a D-TA or a login needs to come back on an empty machine.
 //!
-//! `docs/specification/state.md` lists its files. Each backup is a set of two files: the state, and then the
-//! configuration, which names the state by its hash. So a set that has its configuration is complete.
+//! `docs/specification/state.md` lists its files. A file in it never changes. Each backup adds its state,
+//! its configuration and the log's new pieces, and then an index that names them by hash.
 
 mod backup_set;
 mod capture;
 mod catch_up;
 mod configuration;
+mod contents;
+mod copy;
 mod copy_program;
 mod copy_target;
 mod destination;
 mod first_backup;
 mod for_copiers;
 pub(crate) mod freshness;
-mod increment;
-mod log_copy;
-mod mirror;
+mod index;
 pub(crate) mod mount;
 mod mount_task;
 pub(crate) mod off_site;
@@ -40,6 +40,8 @@ use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login_server::verifier;
 use operator_protocol::holder::x25519;
 use operator_protocol::log_names::{AUDIT_DIR, verifier_for_all_nodes};
+use operator_protocol::operator::{IndexSignatureReply, OperatorOp};
+use operator_protocol::records::RECORDS_DIR;
 use rustix::process::geteuid;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 use server_support::config::load;
@@ -55,22 +57,24 @@ pub use self::catch_up::{
 };
 pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
+pub(crate) use self::contents::LOG_DIRS;
+pub use self::contents::logs_at;
+pub(crate) use self::copy::import_folder;
 pub(crate) use self::first_backup::{CopyToArgs, back_up_new_instance};
-use self::for_copiers::{ReplacedFileTimes, grant_copiers_read};
+use self::for_copiers::grant_copiers_read;
 use self::freshness::{BackupFreshness, LiveStateSummary};
+pub use self::index::{BackupIndex, SignedIndex};
 pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
 
-/// The file with the log's verifier key, both in the backup folder and in a D-TA's directory.
+/// The file with the log's verifier key, in a D-TA's directory.
 pub(crate) const VKEY_FILE: &str = "authority.vkey";
 /// In a login service's folder: a random id, by which the login service recognises its off-site copy.
 pub(crate) const INSTANCE_ID_FILE: &str = "instance-id";
-/// In a D-TA's folder: the copy of its log. The archive of closed shards is in [`AUDIT_DIR`].
-const LOG_DIR: &str = "log";
-/// In a D-TA's folder: the logs that have ended.
+/// In a D-TA's folder: the pieces of its logs and records.
+pub(crate) const PIECES_DIR: &str = "pieces";
+/// In a D-TA's folder: the logs that had ended under release 0.10.0.
 pub(crate) const OLD_LOGS_DIR: &str = "old-logs";
-/// Begins the name of a directory with the folder's previous contents, after a restore has adopted another copy.
-pub(crate) const EARLIER_PREFIX: &str = "earlier-";
 pub(crate) const MAX_CONFIGURATION_LEN: u64 = 256 << 20;
 const COPY_FAILED: &str = "the backup is on this machine, but its off-site copy failed";
 
@@ -144,19 +148,9 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Re
     Ok(())
 }
 
-/// The folder's copy of the log. A kill can leave it under its second name, until the next backup.
-pub(crate) fn log_copy_path(folder: &Path) -> PathBuf {
-    let log = folder.join(LOG_DIR);
-    let displaced = folder.join(LOG_DIR).with_extension("old");
-    match !log.exists() && displaced.exists() {
-        true => displaced,
-        false => log,
-    }
-}
-
 /// The origin with which a checkpoint or a verifier key begins.
 pub(crate) fn origin_in(file: &Path) -> Option<String> {
-    let text = files::read_text(file.is_file().then_some(file)?, MAX_FILE_LEN).ok()?;
+    let text = files::decode(file, &low_level::read_regular(file, MAX_FILE_LEN).ok()?).ok()?;
     let origin = text.split(['+', '\n']).next()?;
     let id = hex::decode(origin.strip_prefix("dta/")?).ok()?;
     (id.len() == 32).then(|| origin.to_owned())
@@ -168,12 +162,12 @@ pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
         .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))
 }
 
-/// How much of a D-TA's log a backup or its copy verifies. The state and the configuration are always whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+/// How much upkeep a backup does besides. What it stores is the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BackupScope {
-    /// The whole current journal, and the shards that the folder lacks.
+    /// It hashes a sample of the folder's pieces, and removes old shards from the live log.
     Full,
-    /// Only the new entries, if the folder has a recent full backup that they continue.
+    /// Somebody is waiting for the backup of their change.
     Incremental,
 }
 
@@ -229,24 +223,23 @@ fn add_set(instance: &Instance, kind: InstanceKind, scope: BackupScope) -> Resul
     let set = instance.run_as_user(kind.user(), || {
         let _lock = lock_folder(instance, kind)?;
 
-        let times = ReplacedFileTimes::read(&folder);
         let set = BackupSet::next(&folder, kind)?;
         let written = match login {
-            Some(login) => write_login(login, &set, configuration).map(|()| BackupScope::Full),
+            Some(login) => write_login(login, &set, configuration),
             None => write_dta(instance, &set, configuration, scope),
         };
-
-        let scope = written.as_ref().copied().unwrap_or(BackupScope::Full);
-        grant_copiers_read(instance, &real_folder, scope);
+        grant_copiers_read(instance, &real_folder);
         written?;
-        times.advance();
 
-        // Only after a success, so that a run of failures never removes the last good backup.
-        BackupSet::prune(&folder);
+        // Only after a success, so that a run of failures never removes the last good backup. The next backup tries
+        // again if a file stays.
+        for expired in BackupSet::expired(&folder)? {
+            let _ = expired.remove();
+        }
         Ok(set)
     })?;
 
-    if set.is_complete() {
+    if set.is_complete()? {
         cli_support::step_log::print_step("", &format!("The backup is in {}.", folder.display()));
     } else {
         let warning = format!(
@@ -271,63 +264,68 @@ fn lock_folder(instance: &Instance, kind: InstanceKind) -> Result<File> {
     })
 }
 
-/// Returns the scope that the backup has had, which may be more than was asked.
 fn write_dta(
     instance: &Instance,
     set: &BackupSet,
     configuration: Result<ConfigBackup>,
     scope: BackupScope,
-) -> Result<BackupScope> {
+) -> Result {
     let config: authority::Config = load(&instance.config_file(ServerRole::Authority))?;
-    let backup = ceremony::cli::backup::create(
-        &OperatorSocketArgs::from_path(config.operator_socket),
-        &set.state_file(),
-    )?;
+    let socket = OperatorSocketArgs::from_path(config.operator_socket);
+    let backup = ceremony::cli::backup::create(&socket, &set.state_file())?;
+    if scope == BackupScope::Full {
+        contents::check_sample(set.folder(), unix_seconds() / 86_400)?;
+    }
 
-    complete_dta_set(
-        instance,
-        set,
-        &backup,
-        configuration?,
-        &config.state_dir.join(AUDIT_DIR),
-        scope,
-    )
+    // An authority of release 0.10.0 runs until its holders have time for a restart, and must be backed up meanwhile.
+    let sign = |sha256| {
+        let reply = socket.call::<IndexSignatureReply>(OperatorOp::BackupSign { sha256 });
+        let warn = |error: &base::Error| {
+            let warning = format!(
+                "this backup's configuration is not signed, so its restore needs --unsigned-config: {}. After an \
+                 upgrade, restart the authority.",
+                error_chain(error)
+            );
+            print_wrapped("warning: ", &warning);
+        };
+        reply.inspect_err(warn).ok().map(|it| it.signature)
+    };
+    let index = complete_dta_set(set, &backup, configuration, &config.state_dir, sign)?;
+
+    if let Some(log) = index.logs.last().filter(|_| scope == BackupScope::Full) {
+        contents::remove_old_shards(set.folder(), log, &config.state_dir.join(AUDIT_DIR));
+    }
+    Ok(())
 }
 
-/// Reads the state of a set back, adds the configuration and a copy of `log`, and stamps the set.
+/// Reads the state of a set back, adds all else that it can, and writes the index. Stamps the set if nothing is missing.
 fn complete_dta_set(
-    instance: &Instance,
     set: &BackupSet,
     backup: &StateBackup,
-    configuration: ConfigBackup,
-    log: &Path,
-    scope: BackupScope,
-) -> Result<BackupScope> {
+    configuration: Result<ConfigBackup>,
+    state_dir: &Path,
+    sign: impl FnOnce(Hash) -> Option<Hex<64>>,
+) -> Result<BackupIndex> {
     files::drop_page_cache(&set.state_file());
-    if hash_file(&set.state_file())?.0 != backup.sha256() {
-        return Err(mirror::damaged_error(&set.state_file()));
+    let mut index = set.begin_index(backup.state_digest())?;
+    if index.state.0 != backup.sha256() {
+        return Err(copy::damaged_error(&set.state_file()));
     }
 
-    let json = finalise_configuration(configuration, set)?;
-    files::create(&set.config_file(), &json, FileVisibility::Secret)?;
-
-    let folder = instance.backup_folder(InstanceKind::Dta);
+    let log = state_dir.join(AUDIT_DIR);
     let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
-    let base = match scope {
-        BackupScope::Incremental => log_copy::extend(instance, log, &key)?,
-        BackupScope::Full => None,
-    };
-    if base.is_none() {
-        log_copy::replace(log, &key, backup.chain(), &folder)?;
-    }
-    files::replace(
-        &folder.join(VKEY_FILE),
-        key.to_file().as_bytes(),
-        FileVisibility::Public,
-    )?;
+    let outcomes = [
+        configuration.and_then(|it| add_configuration(&mut index, set, it, None)),
+        index.add_log(set, &log, &key),
+        index.add_records(set.folder(), &state_dir.join(RECORDS_DIR)),
+    ];
+    let text = index.to_text(sign);
+    files::create(&set.index_file(), text.as_bytes(), FileVisibility::Secret)?;
+    outcomes.into_iter().collect::<Result>()?;
 
-    write_stamp(set, backup.state_digest(), base.as_deref())?;
-    Ok(base.map_or(BackupScope::Full, |_| BackupScope::Incremental))
+    contents::retire_log_dir(set, &log, &key)?;
+    write_stamp(set, &index)?;
+    Ok(index)
 }
 
 /// A login's keys, read before its files are collected. A key that changes meanwhile thus outdates the backup.
@@ -351,47 +349,71 @@ impl LoginKeys {
 
 fn write_login(login: LoginKeys, set: &BackupSet, configuration: Result<ConfigBackup>) -> Result {
     let id_file = set.state_file().with_file_name(INSTANCE_ID_FILE);
-    if !id_file.exists() {
+    if !crate::facts::exists(&id_file)? {
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| failed(error.to_string()))?;
         let line = hex::encode(id) + "\n";
         files::create(&id_file, line.as_bytes(), FileVisibility::Public)?;
     }
 
-    verifier::back_up(&login.config, &set.state_file())?;
-    let Some(recipient) = &login.recipient else {
-        return Ok(());
-    };
-
-    let mut configuration = configuration?;
-    configuration.add_dta_checkpoints(&login.config.state_dir)?;
-    let encrypted = recovery_key::encrypt(recipient, &finalise_configuration(configuration, set)?)?;
-    files::create(&set.config_file(), &encrypted, FileVisibility::Secret)?;
-    write_stamp(set, login.state_digest?, None)
+    recovery_key::create_file(login.recipient.as_ref(), &set.state_file(), |out| {
+        verifier::write_backup(&login.config, out)
+    })?;
+    complete_login_set(login, set, configuration)
 }
 
-/// Binds the configuration to the set's state, and reads it as a restore will.
-fn finalise_configuration(
-    mut configuration: ConfigBackup,
+/// Adds the configuration if there is a recovery key, and writes the index. Stamps the set if nothing is missing.
+fn complete_login_set(
+    login: LoginKeys,
     set: &BackupSet,
-) -> Result<Zeroizing<Vec<u8>>> {
-    configuration.backup = hash_file(&set.state_file())?;
+    configuration: Result<ConfigBackup>,
+) -> Result {
+    let mut index = set.begin_index(*login.state_digest.as_ref().unwrap_or(&Hex([0; 32])))?;
+    let added = login.recipient.as_ref().map_or(Ok(()), |recipient| {
+        let mut configuration = configuration?;
+        configuration.add_dta_checkpoints(&login.config.state_dir)?;
+        add_configuration(&mut index, set, configuration, Some(recipient))?;
+        login.state_digest.map(drop)
+    });
+
+    // A login service has no HSM to sign with. Its configuration names the state, and only it can encrypt one.
+    let text = index.to_text(|_| None);
+    files::create(&set.index_file(), text.as_bytes(), FileVisibility::Secret)?;
+    added?;
+    write_stamp(set, &index)
+}
+
+/// Binds the configuration to the set's state, reads it as a restore will, and writes it.
+fn add_configuration(
+    index: &mut BackupIndex,
+    set: &BackupSet,
+    mut configuration: ConfigBackup,
+    recipient: Option<&x25519::Recipient>,
+) -> Result {
+    configuration.backup = index.state;
     configuration.made = unix_seconds();
 
     let json = configuration.to_json();
     ConfigBackup::parse(&json).context("a restore would refuse this backup's configuration")?;
-    Ok(json)
+    let bytes = match recipient {
+        Some(recipient) => Zeroizing::new(recovery_key::encrypt(recipient, &json)?),
+        None => json,
+    };
+    files::create(&set.config_file(), &bytes, FileVisibility::Secret)?;
+    index.config = Some(base::sha256(&bytes));
+    Ok(())
 }
 
-/// Records the set as the folder's latest backup. This is the last step of a backup.
-fn write_stamp(set: &BackupSet, state_digest: Hash, base: Option<&str>) -> Result {
+/// Records the set as the folder's latest backup, if it has a configuration. This is the last step of a backup.
+fn write_stamp(set: &BackupSet, index: &BackupIndex) -> Result {
+    let Some(config) = index.config else {
+        return Ok(());
+    };
     let state = set.state_file();
     let stamped = BackupStamp {
         backup: file_name(&state),
-        fingerprint: state_digest,
-        sha256: set.hashes()?,
-        base: base.map(str::to_owned),
-        incremental: false,
+        fingerprint: index.fingerprint,
+        sha256: [index.state, config],
         local: false,
         off_site: None,
     };

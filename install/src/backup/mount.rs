@@ -9,7 +9,7 @@ use base::paths::shell_quote;
 use cli_support::instance_files::entries;
 use cli_support::{Instance, OFFSITE_BACKUP_USER};
 
-use super::mirror::read_error;
+use super::copy::read_error;
 use crate::systemd_units;
 
 pub(crate) const MOUNT_TABLE: &str = "/proc/self/mounts";

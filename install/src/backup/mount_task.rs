@@ -18,10 +18,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::BackupStamp;
 
-use super::BackupScope;
 use super::destination::Destination;
 use super::mount::{MountChain, copier_ids};
-use super::watchdog::{self, Progress};
+use super::watchdog;
 use crate::steps;
 
 /// Tells `dta backup copy-folder` that it is the child, and what to do.
@@ -46,7 +45,7 @@ pub(super) enum MountTask {
     /// Checks the destination of the operator's own program. Yields whether it may be on this machine.
     Check,
     /// Copies the folder, and reads it back. Yields the stamp that records the copy.
-    Copy(BackupScope),
+    Copy,
     /// Fails unless the destination has the backup of this stamp.
     ReadBack(Option<BackupStamp>),
     /// Fails unless the destination has every file of the folder.
@@ -77,15 +76,13 @@ impl MountTask {
         let destination = Destination::new(&instance, kind, &directory);
 
         Some(match task {
-            Self::Prepare => {
-                watchdog::serve(|progress| prepare(&instance, kind, &directory, progress))
-            }
-            Self::Check => watchdog::serve(|progress| {
-                destination.check_for_program(progress)?;
+            Self::Prepare => watchdog::serve(|_| prepare(&instance, kind, &directory)),
+            Self::Check => watchdog::serve(|_| {
+                destination.check_for_program()?;
                 is_local(&destination)
             }),
-            Self::Copy(scope) => watchdog::serve(|progress| {
-                let stamp = destination.copy(scope, progress)?;
+            Self::Copy => watchdog::serve(|progress| {
+                let stamp = destination.copy(progress)?;
                 let local = is_local(&destination)?;
                 Ok(stamp.map(|stamp| BackupStamp { local, ..stamp }))
             }),
@@ -103,12 +100,7 @@ fn is_local(destination: &Destination) -> Result<bool> {
     Ok(!MountChain::to(&destination.copy_path())?.is_remote())
 }
 
-fn prepare(
-    instance: &Instance,
-    kind: InstanceKind,
-    named: &Path,
-    progress: &Progress,
-) -> Result<(PathBuf, PathBuf)> {
+fn prepare(instance: &Instance, kind: InstanceKind, named: &Path) -> Result<(PathBuf, PathBuf)> {
     // The dot makes an automounter mount the directory, and fails for a file.
     let directory = match named
         .join(".")
@@ -137,7 +129,7 @@ fn prepare(
     }
 
     let destination = Destination::new(instance, kind, &directory);
-    destination.check(progress)?;
+    destination.check()?;
 
     grant_write_access(instance, &directory)?;
     let copy = destination.copy_path();
@@ -218,7 +210,7 @@ mod tests {
         let (east, directory) = (machine.instance("east"), machine.path("mnt"));
         std::fs::create_dir(&directory).unwrap();
         machine.assert_refuses("is on this machine's own file system", || {
-            prepare(&east, InstanceKind::Dta, &directory, &Progress::to_parent())
+            prepare(&east, InstanceKind::Dta, &directory)
         });
     }
 
@@ -230,12 +222,7 @@ mod tests {
             ..Instance::at("east", root.path())
         };
         assert_refused(
-            prepare(
-                &east,
-                InstanceKind::Dta,
-                root.path(),
-                &Progress::to_parent(),
-            ),
+            prepare(&east, InstanceKind::Dta, root.path()),
             "runs in a sandbox",
         );
     }

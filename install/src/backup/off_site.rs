@@ -1,6 +1,6 @@
 //! The off-site copy of the backup folder: who makes it, and the stamp `last-copy` that records it.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use server_support::backup_stamps::{
 };
 
 use super::capture::file_name;
+use super::copy::{lock_shared, read_error};
 use super::copy_target::{CopyTarget, convert_released_program};
-use super::mirror::read_error;
 use super::mount_task::MountTask;
-use super::watchdog::{Progress, STALL_TIMEOUT};
-use super::{BackupScope, BackupSet, find_instance_with_folder, restore_prerequisites};
+use super::watchdog::STALL_TIMEOUT;
+use super::{BackupSet, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -101,13 +101,12 @@ pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
 
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
     let stamp = match &args.to {
-        // The caller may be a `copy-backup` program, whose own caller sees only the exit code, and records a full copy.
-        Some(to) => CopyTarget::Directory(to.clone()).copy(&instance, kind, BackupScope::Full)?,
+        Some(to) => CopyTarget::Directory(to.clone()).copy(&instance, kind)?,
         None => {
             let target = CopyTarget::read(&instance)?.ok_or_else(|| {
                 refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
             })?;
-            target.copy(&instance, kind, BackupScope::Incremental)?
+            target.copy(&instance, kind)?
         }
     };
 
@@ -128,11 +127,7 @@ pub(super) fn copy_now(instance: &Instance, kind: InstanceKind, set: &BackupSet)
     }
 
     match CopyTarget::read(instance)? {
-        Some(target) => record(
-            instance,
-            kind,
-            target.copy(instance, kind, BackupScope::Incremental)?,
-        ),
+        Some(target) => record(instance, kind, target.copy(instance, kind)?),
         None => Ok(()),
     }
 }
@@ -144,7 +139,7 @@ fn run_unit(unit: &str, folder: &Path, set: &BackupSet) -> Result {
             break;
         }
         let copied = BackupSet::from_stamp(BackupStampFile::LastOffsiteCopy, folder);
-        if !set.is_complete() || copied.as_ref() >= Some(set) {
+        if !set.is_complete()? || copied.as_ref() >= Some(set) {
             return Ok(());
         }
     }
@@ -247,32 +242,14 @@ pub(super) struct FolderVersion {
 }
 
 impl FolderVersion {
-    /// Waits for a backup that is being written. That wait counts as `progress`.
-    pub(super) fn read(folder: &Path, progress: Option<&Progress>) -> Result<Self> {
-        let lock = File::open(folder).map_err(read_error(folder))?;
-        while let Err(error) = lock.try_lock_shared() {
-            match error {
-                TryLockError::WouldBlock => progress.map_or(Ok(()), Progress::report),
-                TryLockError::Error(error) => Err(error),
-            }
-            .map_err(read_error(folder))?;
-            std::thread::sleep(POLL_INTERVAL);
-        }
-
+    /// Waits for a backup that is being written.
+    pub(super) fn read(folder: &Path) -> Result<Self> {
+        let _lock = lock_shared(folder, &|| Ok(()))?;
         Ok(Self {
             stamp: BackupStampFile::LastBackup.read(folder),
             newest: BackupSet::list(folder)?.pop(),
         })
     }
-}
-
-/// Whether the machine's folder was rolled back to before `backup`, which the off-site copy has. The folder's later
-/// backups then lack that backup's keys too.
-pub(crate) fn is_rolled_back(folder: &Path, backup: &str) -> bool {
-    // The names of backups sort by time.
-    let is_later = stamped_name(BackupStampFile::LastOffsiteCopy, folder)
-        .is_none_or(|ours| backup > ours.as_str());
-    is_later && !folder.join(backup).exists()
 }
 
 pub(super) fn stamped_name(stamp: BackupStampFile, folder: &Path) -> Option<String> {

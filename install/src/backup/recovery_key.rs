@@ -4,7 +4,7 @@
 //! write to the off-site backup still cannot forge a configuration that the key decrypts.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use base::files::{self, DraftFile, FileVisibility, low_level};
 use base::text::{self, ZeroizingText};
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use cli_support::{Instance, InstanceKind};
+use login_server::verifier::PeriodicSyncWriter;
 use operator_protocol::holder::x25519::{self, Identity, Recipient};
 use server_support::backup_stamps::BackupStampFile;
 use sha2::{Digest, Sha256};
@@ -23,7 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::CustomerRegistrationRequest;
-use crate::steps;
+use crate::{facts, steps};
 
 /// The file with the public half, in the login service's directory.
 pub(crate) const PUBLIC_KEY_FILE: &str = "recovery.pub";
@@ -355,21 +356,74 @@ pub(super) fn encrypt(to: &Recipient, text: &[u8]) -> Result<Vec<u8>> {
     age::encrypt(to, text).map_err(failed)
 }
 
+/// Creates the file `path` with what `fill` writes, encrypted if there is a recipient.
+pub(super) fn create_file(
+    to: Option<&Recipient>,
+    path: &Path,
+    fill: impl FnOnce(&mut dyn Write) -> Result<io::Result<()>>,
+) -> Result {
+    let draft = DraftFile::new(path, FileVisibility::Secret)?;
+    let mut out = PeriodicSyncWriter::new(draft.file());
+    let written = match to {
+        None => fill(&mut out)?,
+        Some(to) => {
+            let encryptor =
+                age::Encryptor::with_recipients([to as &dyn age::Recipient].into_iter());
+            let mut out = encryptor
+                .map_err(failed)?
+                .wrap_output(out)
+                .map_err(|it| draft.write_error(it))?;
+            fill(&mut out)?.and_then(|()| out.finish().map(drop))
+        }
+    };
+    written.map_err(|error| draft.write_error(error))?;
+    Ok(draft.create()?)
+}
+
+/// Whether there is a file, and it is encrypted with age.
+pub(crate) fn is_encrypted(path: &Path) -> Result<bool> {
+    let mut head = Vec::new();
+    let read = low_level::open_regular(path).and_then(|it| it.take(32).read_to_end(&mut head));
+    Ok(facts::if_present(path, read)?.is_some() && head.starts_with(b"age-encryption.org/"))
+}
+
 /// Decrypts what [`encrypt`] has written to `file`.
 pub(crate) fn decrypt(
     key: &Identity,
     file: &Path,
     ciphertext: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>> {
-    let try_decrypt = || {
-        let decryptor = age::Decryptor::new_buffered(ciphertext)?;
-        let mut reader = decryptor.decrypt([key as &dyn age::Identity].into_iter())?;
-        let mut text = Zeroizing::new(Vec::with_capacity(ciphertext.len()));
-        reader.read_to_end(&mut text)?;
-        Ok(text)
-    };
+    let mut text = Zeroizing::new(Vec::with_capacity(ciphertext.len()));
+    let mut reader = open(key, file, ciphertext)?;
+    (reader.read_to_end(&mut text)).map_err(|error| decrypt_error(file, error.into()))?;
+    Ok(text)
+}
 
-    try_decrypt().map_err(|error| match error {
+/// Like [`decrypt`], into the new file `to`.
+pub(crate) fn decrypt_file(key: &Identity, file: &Path, to: &Path) -> Result {
+    let opened = low_level::open_regular(file).map_err(super::copy::read_error(file))?;
+    let mut reader = open(key, file, opened)?;
+    create_file(None, to, |out| match io::copy(&mut reader, out) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::InvalidData | ErrorKind::UnexpectedEof
+            ) =>
+        {
+            Err(decrypt_error(file, error.into()))
+        }
+        copied => Ok(copied.map(drop)),
+    })
+}
+
+fn open<R: Read>(key: &Identity, file: &Path, ciphertext: R) -> Result<impl Read + use<R>> {
+    age::Decryptor::new(ciphertext)
+        .and_then(|decryptor| decryptor.decrypt([key as &dyn age::Identity].into_iter()))
+        .map_err(|error| decrypt_error(file, error))
+}
+
+fn decrypt_error(file: &Path, error: age::DecryptError) -> base::Error {
+    match error {
         age::DecryptError::NoMatchingKeys => refused(format!(
             "this recovery key does not decrypt {}",
             file.display()
@@ -377,7 +431,7 @@ pub(crate) fn decrypt(
         .remedy_is("use the key that this login service had when that backup was made"),
         other => refused(format!("{} is damaged: {other}", file.display()))
             .remedy_is("copy it again, or name an earlier backup with --backup"),
-    })
+    }
 }
 
 #[cfg(test)]

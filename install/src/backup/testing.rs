@@ -3,46 +3,59 @@
 use std::fs;
 use std::path::Path;
 
+use base::{Hash, Hex};
 use cli_support::{Instance, InstanceKind};
+use operator_protocol::operator::INDEX_PURPOSE;
 use state::backup::StateBackup;
 
 use super::{
-    BackupScope, BackupSet, ConfigBackup, LoginKeys, complete_dta_set, finalise_configuration,
-    recovery_key, write_stamp,
+    BackupSet, ConfigBackup, LoginKeys, complete_dta_set, complete_login_set, recovery_key,
 };
 
-pub(crate) fn add_dta_set(instance: &Instance, state: &[u8], log: &Path) -> BackupSet {
-    let (set, configuration) = begin_set(instance, InstanceKind::Dta, state);
+pub(crate) fn add_dta_set(instance: &Instance, state: &[u8], state_dir: &Path) -> BackupSet {
+    let set = next_set(instance, InstanceKind::Dta);
+    fs::write(set.state_file(), state).unwrap();
+
     let backup = StateBackup::parse(state).unwrap();
-    complete_dta_set(
-        instance,
-        &set,
-        &backup,
-        configuration,
-        log,
-        BackupScope::Full,
-    )
-    .unwrap();
+    let configuration = ConfigBackup::capture(instance, InstanceKind::Dta);
+    complete_dta_set(&set, &backup, configuration, state_dir, sign_index).unwrap();
     set
 }
 
-/// The login service must have a recovery key. The database is only the beginning of one.
+fn sign_index(hash: Hash) -> Option<Hex<64>> {
+    let Ok(signature) = crate::testing::sign_as_node(&INDEX_PURPOSE.frame(&hash.0));
+    Some(Hex(signature.try_into().unwrap()))
+}
+
+/// Changes a D-TA's backed-up configuration, and signs it or not.
+pub(crate) fn edit_configuration(set: &BackupSet, old: &str, new: &str, is_signed: bool) {
+    let text = fs::read_to_string(set.config_file())
+        .unwrap()
+        .replace(old, new);
+    fs::write(set.config_file(), &text).unwrap();
+
+    let mut index = set.read_index().unwrap().unwrap().index;
+    index.config = Some(base::sha256(text.as_bytes()));
+    let text = index.to_text(|hash| sign_index(hash).filter(|_| is_signed));
+    fs::write(set.index_file(), text).unwrap();
+}
+
+/// The database is only the beginning of one.
 pub(crate) fn add_login_set(instance: &Instance) -> BackupSet {
-    let (set, configuration) = begin_set(instance, InstanceKind::Login, b"SQLite format 3");
+    let set = next_set(instance, InstanceKind::Login);
     let keys = LoginKeys::read(instance).unwrap();
+    recovery_key::create_file(keys.recipient.as_ref(), &set.state_file(), |out| {
+        Ok(out.write_all(b"SQLite format 3"))
+    })
+    .unwrap();
 
-    let json = finalise_configuration(configuration, &set).unwrap();
-    let encrypted = recovery_key::encrypt(&keys.recipient.unwrap(), &json).unwrap();
-    fs::write(set.config_file(), encrypted).unwrap();
-    write_stamp(&set, keys.state_digest.unwrap(), None).unwrap();
+    let configuration = ConfigBackup::capture(instance, InstanceKind::Login);
+    complete_login_set(keys, &set, configuration).unwrap();
     set
 }
 
-fn begin_set(instance: &Instance, kind: InstanceKind, state: &[u8]) -> (BackupSet, ConfigBackup) {
+fn next_set(instance: &Instance, kind: InstanceKind) -> BackupSet {
     let folder = instance.backup_folder(kind);
     fs::create_dir_all(&folder).unwrap();
-
-    let set = BackupSet::next(&folder, kind).unwrap();
-    fs::write(set.state_file(), state).unwrap();
-    (set, ConfigBackup::capture(instance, kind).unwrap())
+    BackupSet::next(&folder, kind).unwrap()
 }

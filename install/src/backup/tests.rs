@@ -105,21 +105,40 @@ fn a_backup_follows_no_link_that_the_verifier_could_have_made() {
 }
 
 #[test]
-fn the_copy_of_another_log_is_kept_and_not_overwritten() {
+fn the_pieces_of_another_log_are_kept_and_not_overwritten() {
     let [earlier, dta] = [TestDta::new(), TestDta::new()];
     earlier.back_up();
     fs::rename(earlier.folder(), dta.folder()).unwrap();
-    let checkpoint = dta.machine.read(dta.folder().join("log/checkpoint"));
+    let logs = || logs_at(&dta.folder()).unwrap().unwrap().1;
+    let ended = logs();
 
     dta.back_up();
     dta.log_change(0);
-    dta.back_up();
+    let index = dta.back_up().read_index().unwrap().unwrap().index;
+    assert_eq!((logs().len(), &logs()[..1]), (2, &ended[..]));
+    index.check_pieces(&dta.folder()).unwrap();
+}
 
-    let kept = entries(&dta.folder().join(OLD_LOGS_DIR)).unwrap();
-    let kept = kept
-        .iter()
-        .map(|old| dta.machine.read(old.join("log/checkpoint")));
-    assert_eq!(Vec::from_iter(kept), [checkpoint]);
+#[test]
+fn the_log_of_an_earlier_release_is_removed_only_if_the_live_one_continues_it() {
+    let [other, dta] = [TestDta::new(), TestDta::new()];
+    for (source, kept) in [(&dta, 0), (&other, 1)] {
+        let checkpoint = dta.machine.read(source.log_dir().join("checkpoint"));
+        dta.machine
+            .write(dta.folder().join("log/checkpoint"), &checkpoint);
+        dta.log_change(0);
+        dta.back_up();
+
+        assert_eq!(
+            entries(&dta.folder().join("log")).unwrap(),
+            [""; 0].map(PathBuf::from)
+        );
+        let old = entries(&dta.folder().join(OLD_LOGS_DIR)).unwrap();
+        let old = old
+            .iter()
+            .map(|it| dta.machine.read(it.join("log/checkpoint")));
+        assert_eq!(Vec::from_iter(old), vec![checkpoint; kept]);
+    }
 }
 
 #[test]
@@ -187,8 +206,7 @@ fn a_state_file_that_reads_back_differently_is_not_stamped() {
     dta.machine.write(set.state_file(), &state[1..]);
 
     dta.machine.assert_refuses("differs from the original", || {
-        let configuration = ConfigBackup::capture(&dta.instance, InstanceKind::Dta)?;
-        let (log, scope) = (dta.log_dir(), BackupScope::Full);
-        complete_dta_set(&dta.instance, &set, &backup, configuration, &log, scope)
+        let configuration = ConfigBackup::capture(&dta.instance, InstanceKind::Dta);
+        complete_dta_set(&set, &backup, configuration, &dta.state_dir(), |_| None)
     });
 }

@@ -419,8 +419,10 @@ fn is_intact(folder: &Path) -> bool {
         .read(folder)
         .is_none_or(|stamped| hashes() == Some(stamped.sha256));
     let is_finished = !BackupSet::is_newest_unstamped(folder)
-        && BackupSet::list(folder)
-            .is_ok_and(|sets| sets.last().is_some_and(BackupSet::is_complete));
+        && BackupSet::list(folder).is_ok_and(|sets| {
+            sets.last()
+                .is_some_and(|it| it.is_complete().is_ok_and(|it| it))
+        });
 
     // A backup that is still being written has locked the folder.
     let is_under_way = File::open(folder)

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::usage;
 use cli_support::{BY_PATH_HEADING, InstanceArgs, parse_unit_safe_path};
+use quorum::AuthorityId;
 
 use crate::hsm_library::LibraryAccess;
 use crate::setup_args::{CertificateArgs, existing_file, parse_module, parse_token_label};
@@ -37,7 +38,7 @@ pub struct RestoreArgs {
     /// One of the folder's nightly-* files [default: the newest].
     #[arg(long, value_name = "FILE")]
     pub(super) backup: Option<PathBuf>,
-    /// Restore without asking. A D-TA also needs --take-over-hsm.
+    /// Restore without asking. A D-TA also needs --take-over-hsm, and --authority-id on a new machine.
     #[arg(long)]
     pub(super) yes: bool,
     #[command(flatten)]
@@ -56,6 +57,13 @@ pub(super) struct DtaRestoreArgs {
     /// With --check: check only the files, on a machine that cannot reach the HSM.
     #[arg(long, requires = "check")]
     pub(super) without_hsm: bool,
+    /// The D-TA's authority id, from your own records, a holder or a customer [default: ask, unless this machine knows
+    /// the D-TA].
+    #[arg(long, value_name = "HEX")]
+    pub(super) authority_id: Option<AuthorityId>,
+    /// Install a configuration that the D-TA has not signed, as in a backup of release 0.10.0 or earlier.
+    #[arg(long, conflicts_with = "check")]
+    pub(super) unsigned_config: bool,
     /// Replace the existing state even if it is still usable. A copy of that state is kept.
     #[arg(long)]
     pub(super) replace: bool,
@@ -161,14 +169,14 @@ pub(super) struct LoginRestoreArgs {
     pub(super) postgres: PostgresArgs,
     /// For a database file: do not check the MACs of its rows. Use this if all keys from the time of the backup are
     /// lost.
-    #[arg(long, conflicts_with = "recovery_key")]
+    #[arg(long)]
     pub(super) unverified: bool,
     /// For a database file: do not carry over who was disabled or removed, which groups were taken away, and which devices
     /// have ended in the login.db that is replaced.
-    #[arg(long, conflicts_with_all = ["recovery_key", "check"])]
+    #[arg(long, conflicts_with = "check")]
     pub(super) discard_restrictions: bool,
     /// For a database file: the login service's verifier.toml [default: $DTA_LOGIN_CONFIG].
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root", "recovery_key"], help_heading = BY_PATH_HEADING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["InstanceArgs", "root"], help_heading = BY_PATH_HEADING)]
     pub(super) config: Option<PathBuf>,
 }
 

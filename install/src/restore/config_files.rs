@@ -1,6 +1,6 @@
 //! Shows a backup's files, and writes them with safe owners and modes.
 //!
-//! Nobody has signed a D-TA's configuration. So its modes and owners are only hints: whether a file was private, to which
+//! A D-TA's configuration may be unsigned, and its authority can sign any. So its modes and owners are only hints: whether a file was private, to which
 //! service, and whether it was a program. The screen shows what comes of them.
 
 use std::fmt;
@@ -131,8 +131,7 @@ pub(super) fn write(
 pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites: &PathRewrites) {
     print_wrapped(
         "",
-        "\nAnybody with write access to this backup could have changed its settings. Check that these are yours; the \
-         others are as `dta setup` writes them:",
+        "\nCheck that these settings are yours; the others are as `dta setup` writes them:",
     );
 
     let standard = crate::setup::standard_files(instance);

@@ -13,6 +13,7 @@ use login_server::verifier::{LoadedVerifierConfig, database};
 
 use super::args::{PostgresArgs, RestoreArgs};
 use super::backup_source::BackupSource;
+use crate::backup::recovery_key::is_encrypted;
 use crate::{facts, intent};
 
 /// Whether the operator wants only the database. One file of a backup folder means the whole login service, unless that
@@ -26,9 +27,14 @@ pub(super) fn is_database_only(args: &RestoreArgs, source: &BackupSource) -> Res
     {
         return Ok(true);
     }
-    Ok(flags.recovery_key.is_none()
+    Ok(!has_unused_key(args, source)?
         && !facts::is_dir(&args.path)?
         && (explicit_config(args).is_some() || has_login(args)?))
+}
+
+/// Whether the operator has given a recovery key, which the database alone does not need.
+fn has_unused_key(args: &RestoreArgs, source: &BackupSource) -> Result<bool> {
+    Ok(args.login.recovery_key.is_some() && !is_encrypted(&source.state)?)
 }
 
 fn explicit_config(args: &RestoreArgs) -> Option<PathBuf> {
@@ -66,7 +72,7 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     };
 
     let flags = &args.login;
-    if flags.recovery_key.is_some()
+    if has_unused_key(args, source)?
         || flags.postgres != PostgresArgs::default()
         || args.certificate.has_any()
     {
@@ -79,10 +85,11 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         ));
     }
 
+    let database = || source.database(flags.recovery_key.as_deref());
     if args.check {
         let users = dry_run(
             &LoadedVerifierConfig::read(&config)?,
-            &source.state,
+            &database()?,
             trust(flags.unverified),
         )?;
         let facts = serde_json::json!({ "ok": true, "kind": InstanceKind::Login, "backup": source.state, "users": users });
@@ -110,7 +117,7 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     };
     let restored = database::restore(
         &LoadedVerifierConfig::read(&config)?,
-        &source.state,
+        &database()?,
         trust(flags.unverified),
         restrictions,
     )?;

@@ -87,6 +87,7 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
     };
     let restore = InstanceRestore::new(args, source, configuration)?;
     let dta = DtaRestore::new(&restore, backup, key, holders)?;
+    dta.ensure_named_authority()?;
     if args.check { dta.check() } else { dta.run() }
 }
 
@@ -203,6 +204,13 @@ impl<'a> DtaRestore<'a> {
             print_wrapped("note: ", &note);
         }
 
+        if self.is_unsigned() {
+            print_wrapped(
+                "note: ",
+                "its configuration is not signed, so a restore needs --unsigned-config.",
+            );
+        }
+
         // A recovery needs no seal key.
         let needs_hsm = !self.flags.new_hsm && !self.flags.without_hsm;
         let seal_key = needs_hsm.then(|| self.find_seal_key()).transpose()?;
@@ -257,7 +265,10 @@ impl<'a> DtaRestore<'a> {
             DtaStep::PrepareMachine => self.prepare_machine(),
             DtaStep::WriteState => self.write_state(log.as_deref()),
             DtaStep::ApplyFlags => self.apply_flags(),
-            DtaStep::RetireOldState => self.retire_old_state(),
+            DtaStep::RetireOldState => {
+                (self.restore.source).restore_records(self.instance, &self.staging.incoming)?;
+                self.retire_old_state()
+            }
             DtaStep::ActivateState => {
                 let staging = &self.staging;
                 (self.instance)
@@ -519,6 +530,7 @@ impl<'a> DtaRestore<'a> {
             print_wrapped("note: ", &note);
         }
 
+        self.confirm_configuration()?;
         self.print_way_for_remote_holders();
         restore.ask_consent()
     }

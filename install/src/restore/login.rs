@@ -145,7 +145,7 @@ impl InstanceRestore<'_> {
         steps::stop_services(instance, &[&target, &instance.unit(ServerRole::Verifier)])?;
         let restored = database::restore(
             &loaded,
-            &self.source.state,
+            &self.source.database(None)?,
             BackupTrust::Macs,
             NewerRestrictions::Keep,
         )?;
@@ -250,7 +250,8 @@ impl InstanceRestore<'_> {
     fn dry_run(&self) -> Result<DryRunReport> {
         let (_root, trial) = self.write_to_temp_root()?;
         let loaded = LoadedVerifierConfig::read(&trial.config_file(ServerRole::Verifier))?;
-        let users = super::database::dry_run(&loaded, &self.source.state, BackupTrust::Macs)?;
+        let users =
+            super::database::dry_run(&loaded, &self.source.database(None)?, BackupTrust::Macs)?;
 
         let own_file = self.instance.config_file(ServerRole::Verifier);
         let is_own =

@@ -7,6 +7,7 @@
 //! This file has the steps that both kinds of instance share. `dta` and `login` have the others.
 
 mod args;
+mod authenticity;
 mod backup_source;
 mod config_files;
 mod database;
@@ -20,17 +21,16 @@ mod recovery;
 mod seal_key_check;
 mod state_swap;
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use base::error::{conflict, failed, refused, usage};
 use base::files::low_level;
 use base::time::unix_seconds;
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
-use cli_support::instance_files::{create_error, entries};
+use cli_support::instance_files::create_error;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole, settings};
@@ -42,16 +42,14 @@ pub use self::args::RestoreArgs;
 use self::args::ensure_no_flags;
 use self::backup_source::BackupSource;
 use self::progress::ChosenBackup;
-pub(crate) use self::progress::{is_over, is_restore_using_folder};
-use crate::backup::{self, BackedUpFile, ConfigBackup, PathRewrites, real_path};
+pub(crate) use self::progress::is_over;
+use crate::backup::{self, BackedUpFile, BackupSet, ConfigBackup, PathRewrites, real_path};
 use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;
 use crate::hsm_library::RecordedAccess;
 use crate::intent::{Intent, IntentRecord, RestoreIntent};
 use crate::{facts, steps};
 
-/// This file is in the backup folder while a restore copies backups into it.
-pub(crate) const COPY_IN_PROGRESS_FILE: &str = ".arriving";
 /// The ending that the destination's setting and `copy-backup` get below another root, so that a practice restore never
 /// writes to the real off-site backup.
 const DISABLED: &str = "disabled";
@@ -121,7 +119,6 @@ impl<'a> InstanceRestore<'a> {
             .remedy_is("omit --instance"));
         }
 
-        source.ensure_readable()?;
         let instance = if args.check {
             Instance::at(name, &args.instance.root)
         } else {
@@ -325,18 +322,21 @@ impl<'a> InstanceRestore<'a> {
         })
     }
 
-    /// An off-site backup may lack keys that this machine's own folder has. Refuses one whose stamp shows that, and
+    /// An off-site backup may lack keys that this machine's own folder has. Refuses one whose state digest shows that, and
     /// warns of any other earlier backup.
     fn ensure_no_better_backup(&self) -> Result {
         let own = self.instance.backup_folder(self.source.kind);
-        let copy_digest = BackupStampFile::LastBackup
-            .read(&self.args.path)
-            .map(|it| it.fingerprint);
-        let later = BackupStampFile::LastBackup.read(&own).filter(|last| {
-            last.backup > self.source.name() && Some(last.fingerprint) != copy_digest
-        });
-        let is_better = later.map_or(Ok(false), |last| facts::exists(&own.join(last.backup)))?;
-        if !is_better || backup::BackupSet::from_file(&self.source.state).is_none() {
+        let Some((set, last)) = self
+            .source
+            .set()
+            .zip(BackupStampFile::LastBackup.read(&own))
+        else {
+            return Ok(());
+        };
+        if last.backup <= self.source.name()
+            || Some(last.fingerprint) == self.source.fingerprint()
+            || !facts::exists(&own.join(&last.backup))?
+        {
             return Ok(());
         }
 
@@ -344,9 +344,9 @@ impl<'a> InstanceRestore<'a> {
             "{} has a later backup, which may have keys that are not in this backup",
             own.display()
         );
-        if backup::off_site::is_rolled_back(&own, &self.source.name()) {
+        if !set.is_known_in(&own)? {
             what += ". If this machine was rolled back to a snapshot, the backup that you selected is still the correct one";
-        } else if copy_digest.is_some() && self.args.backup.is_none() {
+        } else if facts::is_dir(&self.args.path)? && self.args.backup.is_none() {
             return Err(conflict(what).remedy_is(format!(
                 "restore that folder, or choose the earlier backup with --backup {}",
                 self.source.name()
@@ -439,49 +439,23 @@ impl<'a> InstanceRestore<'a> {
         )?;
         instance.write_missing(&[])?;
 
-        self.source
-            .folder
-            .as_deref()
-            .map_or(Ok(()), |copy| self.import_folder(copy))
+        (self.source.set()).map_or(Ok(()), |set| self.import_folder(&set))
     }
 
-    /// Copies the backup folder into this machine's own. The next off-site backup mirrors that folder, so it must have
-    /// the earlier backups and the old log.
-    fn import_folder(&self, copy: &Path) -> Result {
+    /// Adds the copy's backups to this machine's own folder, so that the next backup continues them.
+    fn import_folder(&self, restored: &BackupSet) -> Result {
         let user = self.source.kind.user();
         let own = self.instance.backup_folder(self.source.kind);
         fs::create_dir_all(&own).map_err(create_error(&own))?;
-        // Either folder may be named by a link.
+        // The folder may be a link to another disk.
         let own = own.canonicalize().map_err(create_error(&own))?;
-        let copy = copy.canonicalize().map_err(create_error(copy))?;
         self.instance.claim_directory(&own, user)?;
 
-        let arriving = own.join(COPY_IN_PROGRESS_FILE);
-        if !copy.starts_with(&own) && (!self.is_in_local_folder()? || facts::exists(&arriving)?) {
-            // What another copy has left stays in the folder, and so in the next copy.
-            let aside = own.join(format!("{}{}", backup::EARLIER_PREFIX, unix_seconds()));
-            let mut left = entries(&own)?;
-            left.retain(|path| *path != aside);
-            if !self.is_in_local_folder()? && !left.is_empty() {
-                state_swap::move_into(&aside, &left)?;
-            }
-
-            File::create(&arriving).map_err(create_error(&arriving))?;
-            let flags = ["-RPT", "--preserve=timestamps,links", "--"];
-            steps::run_checked(Command::new("cp").args(flags).args([&copy, &own]))?;
-            // The copy's modes are those of its medium. The next backup lets the copier's group read again.
-            steps::run_checked(
-                Command::new("chmod")
-                    .args(["-R", "u=rwX,go=", "--"])
-                    .arg(&own),
-            )?;
-            steps::run_checked(Command::new("sync").arg("-f").arg(&own))?;
-
+        if !restored.is_known_in(&own)? {
             low_level::remove_if_exists(&BackupStampFile::LastOffsiteCopy.path(&own))
                 .map_err(create_error(&own))?;
-            fs::remove_file(&arriving).map_err(create_error(&arriving))?;
         }
-
+        backup::import_folder(restored, &own)?;
         self.instance.chown_recursive(&own, user)
     }
 

@@ -19,7 +19,7 @@ use server_support::backup_stamps::BackupStampFile;
 use super::dta::DtaRestore;
 use super::is_same_path;
 use super::state_swap::{STATE_FILE, rename};
-use crate::backup::{OLD_LOGS_DIR, log_copy_path, real_path};
+use crate::backup::{LOG_DIRS, real_path};
 use crate::facts;
 
 /// What a log begins with.
@@ -60,7 +60,7 @@ impl DtaRestore<'_> {
         // A recovery begins a new log, and takes the old one only as evidence.
         let real = real_path(&log);
         let folder = real.with_file_name("");
-        let is_in_a_folder = real == log_copy_path(&folder)
+        let is_in_a_folder = LOG_DIRS.iter().any(|name| real.ends_with(name))
             && facts::exists(&BackupStampFile::LastBackup.path(&folder))?;
 
         // Without an anchor, nothing shows that the folder's copy is complete. Continuing it could sign other entries
@@ -133,25 +133,12 @@ impl DtaRestore<'_> {
             return Ok(None);
         };
 
-        let verify = |folder: &PathBuf| -> Result<_> {
-            let mut shards = entries(&folder.join(AUDIT_DIR))?;
-            // A restore needs no archived shard, and reading them all can take long.
-            shards.retain(|shard| self.restore.args.check && shard.join("checkpoint").exists());
-            let log = log_copy_path(folder);
-            let size = self.verify_log(&log, later, shards)?;
-            Ok(Some((log, size)))
-        };
-
-        // A backup from before an earlier restore belongs to one of the old logs.
-        verify(folder).or_else(|error| {
-            let old = entries(&folder.join(OLD_LOGS_DIR))?;
-            old.iter()
-                .find_map(|folder| verify(folder).ok())
-                .ok_or_else(|| {
-                    refused("the folder's copy of the audit log does not verify")
-                        .because(error)
-                        .remedy_is("copy the folder again, or restore without that log, which all its backups share")
-                })
+        let verify = |log: &Path, shards| self.verify_log(log, later, shards);
+        let found = source.find_log(folder, self.restore.args.check, verify);
+        found.map(Some).map_err(|error| {
+            refused("the folder's copy of the audit log does not verify")
+                .because(error)
+                .remedy_is("copy the folder again, or restore without that log, which all its backups share")
         })
     }
 

@@ -7,15 +7,14 @@ use audit::EventName;
 use base::Result;
 use base::error::conflict;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::{Instance, InstanceKind, ServerRole};
+use cli_support::{Instance, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::operator::{AuthorityState, StatusReport};
 
-use super::COPY_IN_PROGRESS_FILE;
 use super::old_log::read_log;
 use super::state_swap::{STATE_FILE, StagingDirs};
 use crate::facts;
-use crate::intent::{self, INTENT_FILE, RestoreIntent};
+use crate::intent::{INTENT_FILE, RestoreIntent};
 use crate::steps::first_open;
 
 /// The steps of a D-TA's restore, in their order.
@@ -235,10 +234,4 @@ pub(crate) fn is_over(instance: &Instance) -> Result<bool> {
 
     // Opening the state would lock out an authority that is starting.
     Ok(RestoreStage::observe(&staging, None, |_| Ok(true))? == RestoreStage::Over)
-}
-
-/// Whether a restore is running, which makes its own backup, or may have filled only a part of the backup folder.
-pub(crate) fn is_restore_using_folder(instance: &Instance, kind: InstanceKind) -> bool {
-    let marker = instance.backup_folder(kind).join(COPY_IN_PROGRESS_FILE);
-    intent::is_running(instance) || facts::exists(&marker).unwrap_or(true)
 }

@@ -106,7 +106,7 @@ fn a_d_tas_restore_resumes_after_any_step_and_never_guesses_a_fact() {
             rest
         );
 
-        let left = entries(&dta.state_dir()).unwrap();
+        let left = cli_support::instance_files::entries(&dta.state_dir()).unwrap();
         let replaced = left.iter().filter(|it| it.join("state.db").exists());
         assert_eq!(replaced.count(), 1, "{left:?}");
         assert!(!dta.instance.etc(INTENT_FILE).exists());

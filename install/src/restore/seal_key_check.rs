@@ -19,7 +19,7 @@ impl DtaRestore<'_> {
         let mut destroyed = Vec::new();
         let mut failure = None;
 
-        // The backup is not signed, so no library is loaded from the root that it names.
+        // Nobody has confirmed the backup's authority id, so no library is loaded from the root that it names.
         for (instance, may_start) in [(self.instance, true), (&original, false)] {
             for CurrentHsm { key, service } in CurrentHsm::all(instance, manifest, None) {
                 let Some(service) = service else { continue };

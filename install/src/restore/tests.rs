@@ -2,13 +2,14 @@
 
 use base::files::{self, FileVisibility};
 use ceremony::cli::backup::read_backup;
+use cli_support::instance_files::entries;
 use operator_protocol::log_names::verifier_for_all_nodes;
 use state::testing::TestKeyMaterial;
 
 use super::dta::DtaRestore;
 use super::*;
 use crate::backup::recovery_key;
-use crate::backup::testing::add_login_set;
+use crate::backup::testing::{add_login_set, edit_configuration};
 use crate::testing::{ASKS_FOR_CONSENT, TestDta, TestMachine, assert_refused};
 
 /// Asserts how `dta restore PATH FLAGS` ends on this machine, and that it changes nothing.
@@ -149,6 +150,7 @@ fn a_log_that_ends_before_the_anchor_is_not_continued() {
 #[test]
 fn the_folders_log_is_not_continued_without_an_anchor() {
     let dta = backed_up_dta();
+    copy_tree(&dta.log_dir(), &dta.folder().join("log"));
     let flags = format!("--audit {}/log", dta.folder().display());
     assert_ends(
         &TestMachine::new(),
@@ -226,18 +228,94 @@ fn a_check_refuses_a_backup_from_before_a_reshare() {
 }
 
 #[test]
-fn a_configuration_whose_state_has_not_arrived_does_not_hide_the_last_backup() {
+fn a_backup_that_has_not_fully_arrived_does_not_hide_the_last_one() {
     let dta = TestDta::new();
     let set = dta.back_up();
     let newest = || BackupSource::locate(&dta.folder(), None).map(|source| source.state);
+    let later = dta.folder().join("nightly-2999-01-01T000000");
+    for ending in ["config", "backup", "index"] {
+        dta.machine
+            .write(later.with_extension(ending), "dta backup");
+        assert_eq!(newest().unwrap(), set.state_file());
+    }
 
-    let later = dta
-        .machine
-        .write(dta.folder().join("nightly-2999-01-01T000000.config"), "");
-    assert_eq!(newest().unwrap(), set.state_file());
-
-    fs::rename(&later, later.with_extension("backup")).unwrap();
+    // Release 0.10.0 wrote no index, and copied the configuration first.
+    fs::remove_file(set.index_file()).unwrap();
+    fs::remove_file(later.with_extension("config")).unwrap();
     assert_refused(newest(), "000000.config is missing");
+    fs::rename(
+        later.with_extension("backup"),
+        later.with_extension("config"),
+    )
+    .unwrap();
+    assert_eq!(newest().unwrap(), set.state_file());
+}
+
+#[test]
+fn a_configuration_is_installed_only_with_the_signature_of_a_confirmed_d_ta_or_with_the_flag() {
+    let dta = TestDta::new();
+    let set = dta.back_up();
+    let new = TestMachine::new();
+    let ends = |flags: &str, reason| assert_ends(&new, &dta.folder(), flags, reason);
+    let id = read_backup(&set.state_file())
+        .unwrap()
+        .chain()
+        .authority_id();
+    let named = format!("--authority-id {id}");
+
+    ends("--yes", "pass --authority-id");
+    ends("--yes --unsigned-config", "pass --authority-id");
+    ends(&named, "Restore it?");
+    ends(
+        &format!("--check --authority-id {}", "07".repeat(32)),
+        "not of the one that you named",
+    );
+
+    // Somebody changes the configuration, then the index too, and then removes the signature or the whole index.
+    let signed = dta.machine.read(set.index_file());
+    dta.machine
+        .edit(set.config_file(), "module.so", "module.xx");
+    ends(
+        "--yes --unsigned-config",
+        ".config is truncated or modified",
+    );
+
+    edit_configuration(&set, "module.xx", "module.so\\n#", false);
+    let unsigned = dta.machine.read(set.index_file());
+    let signature = signed.rsplit_once(' ').unwrap().1;
+    dta.machine.write(
+        set.index_file(),
+        format!("{} {signature}", unsigned.trim_end()),
+    );
+    ends("--yes --unsigned-config", "is not signed by the D-TA");
+
+    dta.machine.write(set.index_file(), unsigned);
+    edit_configuration(&set, "module.so\\n#", "other.so", false);
+    ends(&format!("--yes {named}"), "pass --unsigned-config");
+    fs::remove_file(set.index_file()).unwrap();
+    ends(&format!("--yes {named}"), "pass --unsigned-config");
+    ends("--unsigned-config", "Restore it?");
+}
+
+#[test]
+fn the_records_come_back_and_each_content_is_stored_once() {
+    let dta = TestDta::new();
+    let names = ["records/1/plan.toml", "records/2/plan.toml"];
+    for name in names {
+        dta.machine.write(dta.state_dir().join(name), "a plan");
+        dta.back_up();
+    }
+    let pieces = entries(&dta.folder().join("pieces")).unwrap();
+    let is_record = |piece: &&PathBuf| backup::file_name(piece).starts_with("record");
+    assert_eq!(pieces.iter().filter(is_record).count(), 1);
+
+    let new = TestMachine::new();
+    new.write(names[1], "its own");
+    let source = BackupSource::locate(&dta.folder(), None).unwrap();
+    source
+        .restore_records(&new.instance("east"), &new.root)
+        .unwrap();
+    assert_eq!(names.map(|name| new.read(name)), ["a plan", "its own"]);
 }
 
 #[test]
@@ -257,11 +335,12 @@ fn a_check_refuses_a_backup_from_before_a_change_of_hsms() {
 #[test]
 fn a_check_refuses_a_folder_whose_log_or_settings_are_damaged() {
     let dta = TestDta::new();
-    let configuration = dta.back_up().config_file();
-    dta.machine.write(dta.folder().join("log/journal"), "");
+    let set = dta.back_up();
+    dta.machine
+        .write(&entries(&dta.folder().join("pieces")).unwrap()[0], "");
     assert_ends_in_place(&dta, "--check", "copy of the audit log does not verify");
 
-    dta.machine.edit(configuration, "tls_key =", "tls_key");
+    edit_configuration(&set, "tls_key =", "tls_key", true);
     assert_ends_in_place(&dta, "--check", "proxy.toml is damaged");
     assert_ends(
         &TestMachine::new(),
@@ -286,6 +365,7 @@ fn an_incomplete_or_changed_newest_backup_is_refused_and_not_skipped() {
 
     // Now only the stamp names the newest backup.
     fs::remove_file(newest.state_file()).unwrap();
+    fs::remove_file(newest.index_file()).unwrap();
     assert_ends_in_place(&dta, "--replace", ".backup is missing");
 }
 

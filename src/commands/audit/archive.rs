@@ -1,11 +1,16 @@
-//! `dta audit archive`: moves closed shards to an archive, and verifies each one separately.
+//! `dta audit archive`: moves closed shards to an archive, and verifies each one separately. It also unpacks
+//! the logs in a backup folder.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use audit::{Clock, ReadProgress, SHARD_RETENTION_DAYS, SystemClock, Timestamp};
-use auditor::{ArchiveError, ArchivedShard};
+use auditor::{ArchiveError, ArchivedShard, LogPieces};
+use base::error::{failed, usage};
+use base::files::{self, FileVisibility};
 use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
+use cli_support::terminal_io::print_diagnostic;
+use operator_protocol::log_names::AUDIT_DIR;
 use serde_json::json;
 use server_support::file_ownership::ChownOnDrop;
 
@@ -28,6 +33,17 @@ pub(crate) struct ArchiveArgs {
 
 /// Copies and verifies the closed shards. With `--remove`, also removes the old ones from the log.
 pub(super) fn archive(args: ArchiveArgs) -> Result {
+    if let (Some(path), vkey) = args.log.named()
+        && let Some((store, logs)) = install::backup::logs_at(path)?
+    {
+        if args.remove || vkey.is_some() {
+            return Err(
+                usage("a backup folder is only unpacked").remedy_is("omit --remove and --vkey")
+            );
+        }
+        return unpack(&store, &logs, &args.out);
+    }
+
     let (log, key) = args.log.open(&[])?;
     let now = SystemClock.now().wall.unix_millis();
     let before = Timestamp::from_unix_millis(now.saturating_sub(SHARD_RETENTION_DAYS * 86_400_000));
@@ -55,6 +71,46 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
     }
     for shard in &shards {
         println!("{}", describe_shard(shard));
+    }
+    Ok(())
+}
+
+/// Writes the current log, its archive and its key into `out`, and those of each ended log below `old-logs`.
+fn unpack(store: &Path, logs: &[LogPieces], out: &Path) -> Result {
+    let mut unpacked = Vec::new();
+    for (at, log) in logs.iter().enumerate() {
+        let directory = match logs.get(at + 1) {
+            Some(next) => out.join(format!("old-logs/until-{}", next.name)),
+            None => out.to_owned(),
+        };
+        let to = directory.join("log");
+        files::ensure_absent(&to)?;
+        files::create_directories(&directory)?;
+        let key = directory.join("authority.vkey");
+        files::create(&key, log.key.as_bytes(), FileVisibility::Public)?;
+
+        let deleted = (log.unpack(store, &to))
+            .and_then(|()| log.unpack_archive(store, &directory.join(AUDIT_DIR)))
+            .map_err(|error| {
+                failed(format!("cannot unpack {}: {error}", to.display())).remedy_is(
+                    "use an empty directory that has room, or another copy of the backup folder",
+                )
+            })?;
+        for first in deleted {
+            let what = format!(
+                "the folder lacks the shard of {} that begins with entry {first}.",
+                to.display()
+            );
+            print_diagnostic("warning: ", &what);
+        }
+        unpacked.push(lossy_path(&to));
+    }
+
+    if is_json() {
+        return print_json(&json!({ "logs": unpacked }));
+    }
+    for log in unpacked {
+        println!("unpacked {}", log.display());
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Which log a command reads: a copy that the auditor names, or that of a D-TA on this machine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
 use base::Result;
@@ -23,6 +23,11 @@ pub(super) struct LogLocationArgs {
 }
 
 impl LogLocationArgs {
+    /// The paths that `--log` and `--vkey` name.
+    pub(super) fn named(&self) -> (Option<&Path>, Option<&Path>) {
+        (self.log.as_deref(), self.vkey.as_deref())
+    }
+
     /// The log's directory and its key. The archived `shards` must belong to that log.
     pub(super) fn open(&self, shards: &[PathBuf]) -> Result<(PathBuf, VerifierKey)> {
         let key = self.key()?.ok_or_else(missing_key)?;

@@ -76,6 +76,7 @@ pub(super) fn verify_with_progress(
     let mut bar = VerifyProgressBar::default();
     let mut progress = |progress: ReadProgress| bar.update(progress);
     let options = LogVerifyOptions {
+        seeks_from_end: false,
         known: known.to_vec(),
         from,
         shards: shards.to_vec(),

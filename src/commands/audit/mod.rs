@@ -47,6 +47,8 @@ pub(crate) enum AuditCommand {
     CheckProof(prove::CheckProofArgs),
     /// Copy closed shards to an archive and verify each one. With --remove, delete old shards from the log.
     ///
+    /// If --log names a backup folder, this unpacks its logs into --out instead, for an auditor.
+    ///
     /// Example: dta audit archive --instance east --out /srv/audit-archive --remove
     Archive(archive::ArchiveArgs),
     /// Rebuild a lost `tile` directory from all the log's shards, including archived ones. Stop the authority first.

@@ -89,7 +89,7 @@ dta() {
   local typed=() argument
   case "$1 ${2:-} ${3:-}" in
     "setup "* | "backup east ") typed=(--root "$MACHINE") ;;
-    "restore "*) typed=(--root "$MACHINE" --yes --take-over-hsm "${room[@]}") ;;
+    "restore "*) typed=(--root "$MACHINE" --yes --take-over-hsm --authority-id "$(authority_id "$2")" "${room[@]}") ;;
     # The tests' keys are cheap. Hans gets one at full strength, which a founding, a drill and a recovery open.
     "holder new hans") typed=(--passphrase-file passphrase); env -u DTA_TEST_CHEAP_KEYS dta "$@" "${typed[@]}"; return ;;
     "holder new "*) typed=(--passphrase-file passphrase) ;;
@@ -113,6 +113,11 @@ dta() {
     systemctl start dta@east.target
   fi
   command dta "$@" "${typed[@]}"
+}
+
+# What the operator would take from their own records, for this backup or backup folder.
+authority_id() {
+  command dta backup inspect --json "$(find "$1" -name '*.backup' | head -n 1)" | jq -r .authority_id
 }
 
 # The flags for what everybody reads out.

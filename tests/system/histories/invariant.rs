@@ -128,8 +128,10 @@ impl History {
         self.live.clone_hsm(hsm, &machine);
 
         let etc = "../live/etc/dta/east";
+        let vkey = fs::read_to_string(self.live.root.join("etc/dta/east/authority.vkey")).unwrap();
+        let id = &vkey["dta/".len()..][..64];
         let restore = format!(
-            "restore {folder:?} --root . --yes --token-label dta-{hsm} --pin-file pin \
+            "restore {folder:?} --root . --yes --authority-id {id} --token-label dta-{hsm} --pin-file pin \
              --tls-key {etc}/tls.key --tls-cert {etc}/tls.pem --ca-file {etc}/ca.pem"
         );
         let mut output = run(&machine.root, &restore, &[]);

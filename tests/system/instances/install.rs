@@ -100,7 +100,12 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
 
     // Nobody must take a trial's token for a real HSM.
     doctor_says(&[], 0, "SoftHSM v2");
-    let report = "audit report --log var/backups/dta/east/log --vkey ceremony/authority.vkey --out report.html";
+    run_line(
+        root,
+        "audit archive --log var/backups/dta/east --out unpacked",
+    )
+    .ok();
+    let report = "audit report --log unpacked/log --vkey ceremony/authority.vkey --out report.html";
     run_line(root, report).ok();
     let page = fs::read_to_string(root.join("report.html")).unwrap();
     assert!(

@@ -99,7 +99,7 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
     let world = TestDeployment::new();
     let east = world.dta("east");
     east.sh(&format!(
-        "cd {FOLDER}; for end in backup config; do mv *.$end nightly-2999-12-31T235959.$end; done"
+        "cd {FOLDER}; for end in backup config index; do mv *.$end nightly-2999-12-31T235959.$end; done"
     ))
     .ok();
     add_customer(&east, "acme").ok();
@@ -129,7 +129,7 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
     assert_eq!(sets(&east), before + 7);
 
     // The copy keeps what the folder has dropped.
-    east.sh(&format!("ls -d {FOLDER}/nightly-* | head -2 | xargs rm"))
+    east.sh(&format!("ls -d {FOLDER}/nightly-* | head -3 | xargs rm"))
         .ok();
     copy_and_note();
 
@@ -192,9 +192,12 @@ fn nothing_is_copied_into_a_missing_mount_or_over_a_later_backup() {
     east.begin_copy();
     assert_output_contains(east.findings("copy"), "no backup has been copied off-site");
 
-    // Neither a copy without its stamp nor one whose backup we have pruned is a later one.
+    // A copy whose backup we have pruned is no later one.
     east.copy();
-    east.sh(&format!("rm {FOLDER}/nightly-*; dta backup")).ok();
+    east.sh(&format!(
+        "old=$(ls {FOLDER}/nightly-*); mv etc/dta/east/copy-backup .; dta backup; rm $old"
+    ))
+    .ok();
     east.copy();
 
     east.sh(&format!("cp -a {FOLDER} snapshot")).ok();

@@ -74,11 +74,13 @@ fn row(question: Question) -> Row {
         Question::ReclaimHsms => run(RunningDta, "", &["hsm reclaim --instance east"]),
         Question::LockForGood => Row::InStory(include_str!("../any_hsm/token_ownership.rs")),
 
+        Question::TrustAuthorityId => Row::InStory(include_str!("restoring.rs")),
         Question::Restore => run(StoppedDta, "", &["restore var/backups/dta/east --replace"]),
         Question::Recover => run(
             StoppedDta,
             "mv var/backups/dta/east ../folder; rm -r etc var
-             ! dta restore ../folder --root . --new-hsm --without-pins --self-signed --yes --share ../east-shares EAST",
+             ! dta restore ../folder --root . --new-hsm --without-pins --self-signed --yes --share ../east-shares EAST \
+               --authority-id $(cat ../east.id)",
             &["restore ../folder --new-hsm --without-pins --share ../east-shares EAST"],
         ),
         Question::TakeOverHsm => run(

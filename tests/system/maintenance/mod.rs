@@ -3,13 +3,13 @@
 //! Each machine is a directory, and a lost one comes back in another. `tests/package/year.sh` does the same under systemd.
 
 mod backing_up;
+mod backup_folder;
 mod certificates;
 mod consent;
 mod flags;
 mod forged_logins;
 mod group_growth;
 mod hsm_library;
-mod incremental_backup;
 mod instance_selection;
 mod network;
 mod off_site;
@@ -37,6 +37,10 @@ use crate::instances::guided_setup::{WAITING, json, start};
 const VERIFIER: &str = "--config etc/dta/login/verifier.toml";
 /// The login's address, in a script on its machine.
 const ISSUER: &str = "$(sed -n 's/^issuer = \"\\(.*\\)\"/\\1/p' etc/dta/login/verifier.toml)";
+
+/// Verifies each log that has ended, as an auditor does, and prints a line for it.
+const VERIFY_OLD_LOGS: &str = "dta audit archive --log var/backups/dta/east --out unpacked >/dev/null
+    for old in $(find unpacked -name 'until-*'); do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done";
 
 /// The directory of all machines. Files that people carry or keep lie in it, as `../NAME`.
 struct TestDeployment {
@@ -115,6 +119,7 @@ impl TestDeployment {
         machine.sh(&found).failed(WAITING);
         machine.start();
         machine.sh(&found).ok();
+        machine.note_authority_id();
         machine
     }
 
@@ -175,6 +180,15 @@ impl DeployedMachine {
 
     fn sh(&self, script: &str) -> CommandOutput {
         self.script(script).output().unwrap().into()
+    }
+
+    /// Writes `../NAME.id`, for a restore on another machine.
+    fn note_authority_id(&self) {
+        let name = &self.name;
+        self.sh(&format!(
+            "head -n 1 etc/dta/{name}/authority.vkey | cut -c 5-68 >../{name}.id"
+        ))
+        .ok();
     }
 
     fn holder(&self) -> String {

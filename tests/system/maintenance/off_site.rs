@@ -16,7 +16,7 @@ pub(super) fn copying_dta(world: &TestDeployment) -> DeployedMachine {
 /// `../away` is a disk of this machine, so the doctor does not call a sound copy there off-site.
 pub(super) fn assert_copied(east: &DeployedMachine) {
     east.sh(&format!(
-        "diff -r -x last-copy {FOLDER}/ {COPY}; jq -se '.[0].backup == .[1].backup' {FOLDER}/last-backup {FOLDER}/last-copy"
+        "diff -r -x 'last-*' {FOLDER}/ {COPY}; jq -se '.[0].backup == .[1].backup' {FOLDER}/last-backup {FOLDER}/last-copy"
     ))
     .ok();
     assert_eq!(east.upkeep(), ["ok", "warn"]);
@@ -183,14 +183,10 @@ fn a_damaged_copy_is_reported_and_then_repaired() {
     east.sh(&format!("mv {FOLDER} disk; ln -s $PWD/disk {FOLDER}"))
         .ok();
 
-    for (file, is_restored_from) in [
-        ("*.backup", true),
-        ("authority.vkey", false),
-        ("log/checkpoint", false),
-    ] {
+    for (file, is_restored_from) in [("*.backup", true), ("*.index", false), ("pieces/2*", false)] {
         east.sh(&format!(
             "file=$(ls {COPY}/{file} | tail -n 1); touch -r $file time
-             printf XXXX | dd of=$file bs=1 seek=20 conv=notrunc; touch -r time $file; cp $file damaged"
+             printf XXXX | dd of=$file bs=1 seek=20 conv=notrunc; touch -r time $file"
         ))
         .ok();
         if is_restored_from {
@@ -200,10 +196,9 @@ fn a_damaged_copy_is_reported_and_then_repaired() {
             );
         }
 
-        east.sh("dta backup").ok();
+        // The first copy of a day finds a damaged piece only if that is in its sample.
+        east.sh(&format!("[ '{file}' != 'pieces/2*' ] || rm {COPY}/pieces/2*; dta backup copy-folder --root .; dta backup")).ok();
         assert_copied(&east);
-        east.sh("find ../away/replaced -type f -exec cmp -s damaged {} ';' -print | grep .")
-            .ok();
     }
 }
 
@@ -275,24 +270,14 @@ fn a_copy_that_fails_leaves_the_earlier_one_as_it_was() {
     ))
     .ok();
 
-    // One copy fails at the last file that it reads, and the other when it keeps what it would replace.
-    for obstacle in [
-        format!("{FOLDER}/unreadable"),
-        "../away/replaced".to_owned(),
-    ] {
-        let refusal = east
-            .sh(&format!("rm -rf {obstacle}; mkfifo {obstacle}; dta backup"))
-            .failed(1);
-        assert_output_contains(refusal, "its off-site copy failed");
-        east.sh(&format!(
-            "rm {obstacle}; diff -r before {COPY}; cmp {FOLDER}/last-copy recorded"
-        ))
-        .ok();
-    }
-
-    let linked = east.sh(&format!("ln -s $PWD {COPY}/link; dta backup"));
-    assert_output_contains(linked.failed(4), "link is a link");
-    east.sh(&format!("rm {COPY}/link")).ok();
+    let linked = east.sh(&format!(
+        "mv {COPY}/pieces .; ln -s $PWD/pieces {COPY}; dta backup"
+    ));
+    assert_output_contains(linked.failed(4), "pieces is a link");
+    east.sh(&format!(
+        "rm {COPY}/pieces; mv pieces {COPY}; cmp {FOLDER}/last-copy recorded"
+    ))
+    .ok();
 
     east.sh(&format!(
         "truncate -s -1 $(ls {FOLDER}/*.backup | tail -n 1)"
@@ -312,13 +297,12 @@ fn a_file_that_reads_back_differently_fails_the_copy() {
 
     // This file gives other bytes at each reading.
     let copied = east.sh(&format!(
-        "ln -s /proc/sys/kernel/random/uuid {FOLDER}/unsteady; dta backup"
+        "ln -s /proc/sys/kernel/random/uuid {FOLDER}/instance-id; dta backup"
     ));
     assert_output_contains(
         copied.failed(4),
-        "unsteady is missing, or differs from the original",
+        "instance-id is missing, or differs from the original",
     );
-    east.sh(&format!("[ ! -e {COPY}/unsteady ]")).ok();
 }
 
 #[test]

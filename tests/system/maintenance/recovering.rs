@@ -95,13 +95,14 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
              SOFTHSM2_CONF=conf softhsm2-util --init-token --free --label spare --pin $(cat ../pin) --so-pin 77123456").ok();
     let recovery = format!(
         "dta restore ../east-kept/folder {common} --new-hsm --without-pins --token-label spare --pin-file ../pin \
+         --authority-id $(cat ../east.id) \
          --tls-key ../east-kept/tls.key --holder-pub ../eve.holder.pub --holder-key ../eve.holder --passphrase-file ../pass"
     );
     recover(&mut east, &recovery);
     assert_eq!(fetch_shares(&east).ok(), shares);
     east.sh("grep ours etc/dta/east/proxy.toml; ls east-recovery-3/*-eve-*.share")
         .ok();
-    let verified = east.sh("for old in var/backups/dta/east/old-logs/*; do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done");
+    let verified = east.sh(VERIFY_OLD_LOGS);
     assert_eq!(verified.ok().lines().count(), 2);
 }
 
@@ -174,6 +175,9 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
             "restore {source} --root . --new-hsm --without-pins --tls-key ../east/etc/dta/east/tls.key"
         );
         let mut terminal = Pty::start(place, &line);
+        if !source.ends_with("single") {
+            terminal.answer("Is it the same authority id? [y/N]", "y");
+        }
         terminal.answer("Restore it? [y/N]", "y");
         terminal
     };
@@ -200,6 +204,7 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
         let scripted = world.machine(name, "east");
         let output = scripted.sh(&format!(
             "dta restore ../east/var/backups/dta/east --root . --new-hsm --without-pins --yes {flag} \
+               --authority-id $(cat ../east.id) \
                --tls-key ../east/etc/dta/east/tls.key"
         ));
         let plan = fs::read_to_string(scripted.root.join("east-recovery-2.toml")).unwrap();

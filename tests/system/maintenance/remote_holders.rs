@@ -95,7 +95,7 @@ fn restore(world: &TestDeployment, lost: DeployedMachine) -> (DeployedMachine, S
     lost.lose();
     let mut east = world.machine("east2", "east");
     let restore = "dta restore ../east-kept/folder --root . --yes --take-over-hsm --pin-file ../east-kept/pin \
-        --tls-key ../east-kept/tls.key";
+        --tls-key ../east-kept/tls.key --authority-id $(cat ../east.id)";
     east.sh("mkdir -p var/lib; cp -a ../east-kept/dta-hsm var/lib")
         .ok();
     let first = east.sh(restore);
@@ -713,7 +713,8 @@ fn a_restore_shows_the_signed_date_of_a_backup() {
     east.sh("cp -a var/backups/dta/east ../copy").ok();
     let made = json(east.sh(check))["made"].clone();
 
-    east.sh(r#"sed -i 's/"made": [0-9]*/"made": 4000000000/' ../copy/*.config; grep -q 4000000000 ../copy/*.config"#)
+    east.sh(r#"sed -i 's/"made": [0-9]*/"made": 4000000000/' ../copy/*.config; grep -q 4000000000 ../copy/*.config
+               rm ../copy/*.index"#)
         .ok();
     assert_eq!(json(east.sh(check))["made"], made);
 }

@@ -25,7 +25,7 @@ pub(super) fn replacement(
         .ok();
     let restore = format!(
         "dta restore ../{name}-kept/folder --root . --yes --take-over-hsm --pin-file ../{name}-kept/pin --tls-key ../{name}-kept/tls.key \
-         --share ../{name}-shares {}",
+         --authority-id $(cat ../{name}.id) --share ../{name}-shares {}",
         machine.holder()
     );
     (machine, restore)
@@ -161,7 +161,7 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
         }
     }
     // Auditors keep both lost logs.
-    let verified = east.sh("for old in var/backups/dta/east/old-logs/*; do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done");
+    let verified = east.sh(VERIFY_OLD_LOGS);
     assert_eq!(verified.ok().lines().count(), 2);
 }
 
@@ -286,15 +286,14 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
             .stdout
     };
     assert_output_contains(unasked("--anchor-dir ../anchor"), "A new log begins");
-    probe.sh("cp -a ../east-kept/folder ../whole; cp ../whole/log/checkpoint ../anchor/$(ls ../anchor)").ok();
-    assert_output_contains(
-        unasked("--anchor-dir ../anchor"),
-        "The log in ../east-kept/folder/log is continued",
-    );
+    probe.sh("dta audit archive --log ../east-kept/folder --out ../whole; cp ../whole/log/checkpoint ../anchor/$(ls ../anchor)").ok();
+    assert_output_contains(unasked("--anchor-dir ../anchor"), "is continued, and shows");
     assert_output_contains(
         unasked("--anchor-dir ../anchor --log-is-lost"),
         "A new log begins",
     );
+    let unconfirmed = restore.replace("--authority-id $(cat ../east.id)", "");
+    assert_unanswered(&probe.sh(&unconfirmed), Question::TrustAuthorityId);
     assert!(!probe.root.join("etc").exists());
 
     let (mut east, restore) = replacement(&world, "east2", "east");
@@ -303,7 +302,7 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
     east.start();
     assert_eq!(json(east.sh(&restore))["new_log"], false);
     fetch_shares(&east).ok();
-    assert!(!east.root.join("var/backups/dta/east/old-logs").exists());
+    assert_eq!(east.sh(VERIFY_OLD_LOGS).ok(), "");
     assert_output_contains(east.sh(&restore).failed(6), "is on this machine already");
 }
 
@@ -316,8 +315,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     login
         .sh("dta backup --root . --recovery-key ../second-key")
         .ok();
-    let secrets =
-        "-e 'PRIVATE KEY' -e AGE-SECRET -f etc/dta/east/pin -f ../login/etc/dta/login/server-share";
+    let secrets = "-e 'SQLite format' -e 'PRIVATE KEY' -e AGE-SECRET -f etc/dta/east/pin -f ../login/etc/dta/login/server-share";
     east.sh(&format!(
         "! grep -r {secrets} var/backups ../login/var/backups"
     ))
@@ -368,7 +366,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         ),
         (
             "east",
-            "rm -r copy/*.config copy/l*".to_owned(),
+            "rm -r copy/*.config copy/*.index copy/l*".to_owned(),
             "--without-hsm",
             0,
             "needs `dta setup` first",
@@ -399,18 +397,25 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             "sed -i s/anchor_dir/anchor/ copy/*.config".to_owned(),
             "",
             4,
+            ".config is truncated or modified",
+        ),
+        (
+            "east",
+            "rm copy/*.index; sed -i s/anchor_dir/anchor/ copy/*.config".to_owned(),
+            "",
+            4,
             "with `anchor_dir`",
         ),
         (
             "east",
-            "sed -i 's/tls_key =/tls_key/' copy/*.config".to_owned(),
+            "rm copy/*.index; sed -i 's/tls_key =/tls_key/' copy/*.config".to_owned(),
             "",
             4,
             "proxy.toml is damaged",
         ),
         (
             "east",
-            "sed -i s,east/softhsm2.conf,east/hsm.env/x, copy/*.config".to_owned(),
+            "rm copy/*.index; sed -i s,east/softhsm2.conf,east/hsm.env/x, copy/*.config".to_owned(),
             "",
             4,
             "cannot be installed",
@@ -424,7 +429,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         ),
         (
             "east",
-            "true".to_owned(),
+            "dta audit archive --log copy --out copy".to_owned(),
             "--audit copy/log",
             4,
             "ends at the time of the backup",
@@ -477,14 +482,14 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         ),
         (
             "east",
-            "truncate -s 900 copy/log/journal".to_owned(),
+            "truncate -s 90 copy/pieces/2*".to_owned(),
             "",
             4,
             "audit log does not verify",
         ),
         (
             "east",
-            "truncate -s 900 copy/log/journal".to_owned(),
+            "truncate -s 90 copy/pieces/2*".to_owned(),
             "",
             4,
             "or restore without that log",
@@ -512,7 +517,7 @@ fn a_move_through_a_link_keeps_the_log_sets_safe_modes_and_the_old_machine_is_to
     east.sh("dta backup --root .").ok();
     east.servers[1].terminate();
     east.sh(
-        r#"cp -a . ../old; sed -i 's/"mode": [0-9]*/"mode": 4095/' var/backups/dta/east/*.config"#,
+        r#"cp -a . ../old; cd var/backups/dta/east; rm *.index; sed -i 's/"mode": [0-9]*/"mode": 4095/' *.config"#,
     )
     .ok();
     east.lose();
@@ -520,8 +525,8 @@ fn a_move_through_a_link_keeps_the_log_sets_safe_modes_and_the_old_machine_is_to
     // The new machine has the same paths, and so an empty anchor directory that the log knows.
     let (mut east, restore) = replacement(&world, "east", "east");
     east.sh("ln -s east-kept/folder ../latest").ok();
-    let restore =
-        restore.replace("east-kept/folder", "latest") + " --audit ../old/var/lib/dta/east/audit";
+    let restore = restore.replace("east-kept/folder", "latest")
+        + " --unsigned-config --audit ../old/var/lib/dta/east/audit";
     let first = east.sh(&restore);
     assert_output_contains(&first.stdout, "10-setup.conf (root:root 0755)");
     first.failed(WAITING);
@@ -673,7 +678,7 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
         ),
         (
             &format!(
-                "export DTA_LOGIN_CONFIG=etc/dta/login/verifier.toml; dta restore $(ls {folder}/*.db | tail -n 1)"
+                "export DTA_LOGIN_CONFIG=etc/dta/login/verifier.toml; dta restore $(ls {folder}/*.db | tail -n 1) --recovery-key ../recovery-key"
             ),
             true,
         ),
@@ -802,9 +807,13 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
         .replace("../east-kept/folder", "../older")
         .replace("--yes", "");
     east.sh(&resume).failed(1);
-    east.sh("sed -i 's/anchor_dir =/anchor_dir  =/' ../older/*.config")
+    east.sh("rm ../older/*.index; sed -i 's/anchor_dir =/anchor_dir  =/' ../older/*.config")
         .ok();
-    assert_unanswered(&east.sh(&resume), Question::Restore);
+    assert_output_contains(east.sh(&resume).failed(4), "pass --unsigned-config");
+    assert_unanswered(
+        &east.sh(&format!("{resume} --unsigned-config")),
+        Question::Restore,
+    );
 
     east.sh("cp -aT away var/lib/dta-hsm").ok();
     let elsewhere = format!("{restore} --backup $(ls ../older/*.backup)");
@@ -1029,8 +1038,14 @@ fn a_folder_whose_state_or_log_was_changed_is_refused_although_its_checksums_fit
         fs::write(&file, &new).unwrap();
 
         let [old, new] = [old, new].map(|content| hex::encode(base::sha256(&content).0));
+        // An attacker can make every hash fit, and drop the signature.
         empty.sh(&format!(
-            "sed -i s/{old}/{new}/ copy/*.config; dta restore copy --check --without-hsm --root ."
+            r#"sed -i s/{old}/{new}/ copy/*.config; index=$(ls copy/*.index | tail -n 1)
+               hash() {{ sha256sum <$1 | cut -c -64; }}
+               sed -E "3d; s/{old}/{new}/g; s/(\"config\":\")[0-9a-f]*/\1$(hash ${{index%index}}config)/" $index >body
+               {{ cat body; hash body; }} >$index
+               for piece in $(ls copy/pieces/*{old} 2>/dev/null); do cp $piece ${{piece%{old}}}{new}; done
+               dta restore copy --check --without-hsm --root ."#
         ))
     };
 
@@ -1038,11 +1053,11 @@ fn a_folder_whose_state_or_log_was_changed_is_refused_although_its_checksums_fit
     let forged = check_with("copy/*.backup", |backup| rename_in_backup(backup, "evil"));
     assert_output_contains(forged.failed(4), "it is not signed by node");
 
-    check_with("copy/log/journal", |journal| {
+    check_with("$(grep -l acme copy/pieces/2*)", |journal| {
         rename_in_journal(journal, "acme")
     })
     .ok();
-    let forged = check_with("copy/log/journal", |journal| {
+    let forged = check_with("$(grep -l acme copy/pieces/2*)", |journal| {
         rename_in_journal(journal, "evil")
     });
     assert_output_contains(forged.failed(4), "audit log does not verify");

@@ -364,6 +364,17 @@ fn a_shard_stays_if_only_some_tiles_are_missing() {
 }
 
 #[test]
+fn a_shard_is_removed_although_a_full_disk_has_kept_later_tiles_from_being_written() {
+    let (fixture, to) = world();
+    for tile in ["tile/0/003.p/242", "tile/entries/003.p/242"] {
+        fs::remove_file(fixture.path(tile)).unwrap();
+    }
+    let archived = run(&fixture, &to, later()).unwrap();
+    assert!(archived.iter().all(|shard| shard.removed));
+    drop(fixture.open_settled());
+}
+
+#[test]
 fn a_rewritten_shard_is_not_reported_as_archived() {
     let fixture = LogFixture::short();
     rewrite(&fixture.path(FIRST_CLOSED_SHARD).join("journal"), 3);

@@ -1,5 +1,7 @@
 //! Backups, the drills that prove that they can be decrypted, and the log key.
 
+use base::Hex;
+use quorum::SignaturePurpose;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
@@ -89,6 +91,15 @@ pub struct BackupReply {
     pub trailer: Value,
     /// SHA-256 of the file in hex, as recorded in the audit log.
     pub sha256: String,
+}
+
+/// The purpose of the node key's signature on a backup's index. The message is the index's hash.
+pub const INDEX_PURPOSE: SignaturePurpose = SignaturePurpose::new("dta backup index v1");
+
+/// The reply to `backup-sign`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexSignatureReply {
+    pub signature: Hex<64>,
 }
 
 /// A [`BackupReply`] as the authority sends it. Its lines are JSON already, and as a [`Value`] they would take several

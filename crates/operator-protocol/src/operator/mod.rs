@@ -28,7 +28,7 @@ use crate::session::ShareEnvelope;
 
 pub use backup::{
     BackupReply, DrillLoadReply, DrillOutcome, DrillProgress, DrillReply, DrillStatus,
-    EncodedBackupReply, MAX_CHUNK_LEN,
+    EncodedBackupReply, INDEX_PURPOSE, IndexSignatureReply, MAX_CHUNK_LEN,
 };
 pub use change::{
     ChangeAbortReply, ChangeCommitReply, ChangeDocuments, DestroyedKey, ManifestChainReply,
@@ -158,6 +158,7 @@ answers!(
     HsmChangeProgress,
     HsmChangeReply,
     HsmCommitReply,
+    IndexSignatureReply,
     HsmDocumentsReply,
     HsmFinishReply,
     HsmGoneReply,

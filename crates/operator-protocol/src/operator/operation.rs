@@ -92,6 +92,11 @@ pub enum OperatorOp {
     ReshareAbort {},
     /// Creates a backup: [`BackupReply`](super::BackupReply).
     Backup {},
+    /// Signs the index of a backup in the backup folder: [`IndexSignatureReply`](super::IndexSignatureReply).
+    BackupSign {
+        /// The hash in the index's last line.
+        sha256: Hash,
+    },
     /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
     /// [`SealedReply`](wire::sealed::SealedReply), with
     /// [`ReplyContext::of_log_key`](wire::sealed::ReplyContext::of_log_key).

@@ -84,6 +84,12 @@ impl OperatorOp {
                 effect: OperationEffect::BacksUp,
                 ..PLAIN
             },
+            // A restore installs the files that this signs as root, which an operator could not do.
+            Self::BackupSign { .. } => OperationRules {
+                caller: PermittedCaller::Root,
+                precondition: OperationPrecondition::None,
+                ..PLAIN
+            },
             Self::LogKey { .. } => OperationRules {
                 precondition: OperationPrecondition::Unlocked,
                 needs_real_holders: true,

@@ -65,6 +65,9 @@ fn a_request_is_one_line_and_comes_back() {
             minutes: None,
         },
         OperatorOp::Backup {},
+        OperatorOp::BackupSign {
+            sha256: base::sha256(b"an index"),
+        },
         OperatorOp::LogKey {
             recipient: wire::sealed::RecipientKey::from_bytes(&[7; 32]).public(),
         },

@@ -71,7 +71,7 @@ use crate::portal_protocol::{
 
 pub use self::config::{Config, LoadedVerifierConfig, PostgresConfig, PreviousKeyConfig};
 pub use self::dta_logs::{DtaCustomerAccount, DtaLogsStatus, UncheckedDtaLog};
-pub use self::operator_client::{back_up, call_verifier};
+pub use self::operator_client::{PeriodicSyncWriter, back_up, call_verifier, write_backup};
 pub use self::permits_and_shares::PermitOutage;
 pub use self::request_records::CommandRequestRecorder;
 pub use self::state::{LoginClusterStatus, VerifierStatus, now};

@@ -54,17 +54,18 @@ fn call<T: DeserializeOwned>(socket: &Path, operator_request: &LoginOperatorRequ
 /// Has the verifier copy its database into the new file `out`.
 pub fn back_up(config: &Config, out: &Path) -> Result {
     files::ensure_absent(out)?;
-    ensure_supported(&config.operator_socket)?;
 
     let draft = DraftFile::new(out, FileVisibility::Secret)?;
-    let mut paced = PeriodicSyncWriter::new(draft.file());
-    run_blocking(call_into(
-        &config.operator_socket,
-        &LoginOperatorRequest::Backup,
-        &mut paced,
-    ))??
-    .map_err(|error| draft.write_error(error))?;
+    write_backup(config, &mut PeriodicSyncWriter::new(draft.file()))?
+        .map_err(|error| draft.write_error(error))?;
     Ok(draft.create()?)
+}
+
+/// Has the verifier copy its database to `out`. The inner error is one of writing.
+pub fn write_backup(config: &Config, mut out: &mut dyn Write) -> Result<io::Result<()>> {
+    ensure_supported(&config.operator_socket)?;
+    let request = LoginOperatorRequest::Backup;
+    run_blocking(call_into(&config.operator_socket, &request, &mut out))?
 }
 
 /// Writes the result to `out` as it arrives. The inner error is one of writing.
@@ -103,7 +104,7 @@ async fn call_into(
 }
 
 /// Syncs a file as it grows. One sync of a whole backup would keep the disk from the verifier's commits.
-struct PeriodicSyncWriter<'f> {
+pub struct PeriodicSyncWriter<'f> {
     file: &'f File,
     unsynced: usize,
 }
@@ -111,7 +112,7 @@ struct PeriodicSyncWriter<'f> {
 impl<'f> PeriodicSyncWriter<'f> {
     const BYTES_PER_SYNC: usize = 4 << 20;
 
-    fn new(file: &'f File) -> Self {
+    pub fn new(file: &'f File) -> Self {
         Self { file, unsynced: 0 }
     }
 }

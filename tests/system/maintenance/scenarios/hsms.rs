@@ -71,13 +71,7 @@ fn a_backup_continues_a_copy_of_the_log_that_a_removed_hsm_has_signed() {
     // The off-site copy would rightly refuse a folder that is older than itself.
     scenario.run("rm etc/dta/east/copy-backup");
     scenario.run("rm -r var/backups/dta/east; mv ../folder var/backups/dta/east; dta backup");
-    assert!(
-        !scenario
-            .east
-            .root
-            .join("var/backups/dta/east/old-logs")
-            .exists()
-    );
+    assert_eq!(scenario.run(VERIFY_OLD_LOGS), "");
 }
 
 #[test]

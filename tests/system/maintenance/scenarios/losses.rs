@@ -5,8 +5,8 @@ use hsm::HsmClient;
 use super::doctor_remedies::quoted;
 use super::*;
 
-pub(super) const RESTORE_FROM_OFF_SITE: &str =
-    "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem";
+pub(super) const RESTORE_FROM_OFF_SITE: &str = "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem \
+     --authority-id $(cat ../east.id)";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Loss {

@@ -144,7 +144,8 @@ impl LossScenario {
         let mut spare = self.world.machine("practice", "east");
         let restored = spare.sh(
             "mkdir -p var/lib; ln -s $(realpath ../east/var/lib/dta-hsm) var/lib
-             dta restore ../away/east --root . --yes --pin-file ../east/etc/dta/east/pin --tls-key ../tls.key",
+             dta restore ../away/east --root . --yes --pin-file ../east/etc/dta/east/pin --tls-key ../tls.key \
+               --authority-id $(cat ../east.id)",
         );
         assert_output_contains(restored.failed(WAITING), "not running yet");
         spare.servers = vec![serve(&spare, "hsm"), serve(&spare, "authority")];

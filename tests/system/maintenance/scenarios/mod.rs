@@ -150,6 +150,7 @@ impl LossScenario {
         scenario.east.start();
         assert_output_contains(scenario.run(&found), "`dta doctor`");
 
+        scenario.east.note_authority_id();
         scenario.keep_certificate();
         scenario.follow_the_doctor();
         scenario
