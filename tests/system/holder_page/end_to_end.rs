@@ -293,6 +293,9 @@ impl PageScenario {
 
     fn change_hsms(&mut self, verb: &str, plan: &Path, socket: &str, signers: [usize; 2]) {
         // The approvers of the reshare are in force, although this plan does not list them.
+        self.dta
+            .sh(&format!("sed -i '/^.approval/,$d' {plan:?}"))
+            .ok();
         let unlisted = ["This plan does not list your key"];
         let [first, second] = [ANNA, BEN].map(|who| self.approve(who, plan, &unlisted));
         with_file(
