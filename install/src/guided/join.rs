@@ -70,6 +70,9 @@ pub fn join(JoinAndWaitArgs { join, wait }: &JoinAndWaitArgs) -> Result {
     }
 
     backup::back_up_new_key(socket, "the split goes on")?;
-    terminal_io::print_line("This D-TA has its threshold share.");
+    // The backup has sent the screen to standard error, and this line is the command's result.
+    if !cli_support::output::is_json() {
+        println!("This D-TA has its threshold share.");
+    }
     Ok(())
 }
