@@ -60,3 +60,8 @@ pub(crate) fn state_chain(
     let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
     instance.run_as_user(InstanceKind::Dta.user(), open)
 }
+
+/// False only if `path` is known to be no file. For a caller that goes on to read it, and so reports an error.
+pub(crate) fn may_be_file(path: &Path) -> bool {
+    is_file(path).unwrap_or(true)
+}

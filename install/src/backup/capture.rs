@@ -17,7 +17,7 @@ use base::error::failed;
 use base::files::low_level::read_regular;
 use base::text::MAX_FILE_LEN;
 use base::{Error, Hex, Result, files, sha256};
-use cli_support::instance_files::entries;
+use cli_support::instance_files::{entries, may_exist};
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
 use cli_support::settings::{parse_document, values};
 use cli_support::terminal_io::print_wrapped;
@@ -38,7 +38,7 @@ use super::configuration::{
 use crate::certificate::CA_FILE;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::registration::CustomerRegistrationRequest;
-use crate::steps;
+use crate::{facts, steps};
 
 /// A directory with more files than this holds something other than configuration.
 const MAX_FILES: usize = 10_000;
@@ -175,7 +175,7 @@ fn required_files(instance: &Instance, kind: InstanceKind) -> Result<Vec<PathBuf
             let config =
                 LoadedVerifierConfig::read(&instance.config_file(ServerRole::Verifier))?.config;
             needed.extend(config.key_files()?);
-            needed.extend(config.files().filter(|file| file.exists()).cloned());
+            needed.extend(config.files().filter(|file| may_exist(file)).cloned());
         }
     }
     Ok(needed)
@@ -239,11 +239,12 @@ pub(super) fn hsm_files(service: &HsmServiceConfig) -> BTreeSet<PathBuf> {
     let mut files = BTreeSet::from([service.file.clone(), instance.etc("hsm.env")]);
     files.extend(added_files(instance, |_| {}).unwrap_or_default());
     files.extend(paths_in_env_file(&instance.etc("hsm.env")));
-    files.retain(|file| file.is_file());
+    files.retain(|file| facts::may_be_file(file));
 
     for name in [instance.name.as_str(), ""] {
         let directory = instance.root.join(hsm_drop_ins(name));
-        let is_drop_in = |file: &PathBuf| file_name(file).ends_with(".conf") && file.is_file();
+        let is_drop_in =
+            |file: &PathBuf| file_name(file).ends_with(".conf") && facts::may_be_file(file);
         match entries(&directory) {
             Ok(listed) => files.extend(listed.into_iter().filter(is_drop_in)),
             // No backup has what it cannot list, so the operator must keep all of it.
@@ -276,7 +277,7 @@ fn paths_in_env_file(file: &Path) -> Vec<PathBuf> {
 /// The files in the operator's list. A wrong line must not cost a backup, so it is only a warning.
 fn added_files(instance: &Instance, warn: impl Fn(&str)) -> Result<Vec<PathBuf>> {
     let list = instance.etc(ADDED_FILES);
-    if !list.exists() {
+    if !facts::exists(&list)? {
         return Ok(Vec::new());
     }
 
@@ -291,7 +292,10 @@ fn added_files(instance: &Instance, warn: impl Fn(&str)) -> Result<Vec<PathBuf>>
             continue;
         }
         let file = PathBuf::from_iter(instance.etc(line).components());
-        if file.starts_with(&directory) && file.iter().all(|part| part != "..") && file.is_file() {
+        if file.starts_with(&directory)
+            && file.iter().all(|part| part != "..")
+            && facts::is_file(&file)?
+        {
             added.push(file);
         } else {
             let warning = format!(
@@ -344,7 +348,7 @@ impl<'a> FileCollector<'a> {
 
         // The operator's list comes last, when the configuration has named all its secrets.
         let mut wanted = self.add_directory(&instance.config_dir())?;
-        wanted.retain(|file| file.is_file() && !is_temporary(file) && is_dta_file(file));
+        wanted.retain(|file| facts::may_be_file(file) && !is_temporary(file) && is_dta_file(file));
         wanted.extend(added_files(instance, |it| print_wrapped("warning: ", it))?);
 
         for file in wanted {
@@ -395,7 +399,7 @@ impl<'a> FileCollector<'a> {
             .iter()
             .filter(|it| !is_temporary(it))
         {
-            if path.is_dir() && !path.is_symlink() {
+            if files::entry_at(path)?.is_some_and(|found| found.is_dir()) {
                 self.add_tree(path)?;
             } else {
                 self.add_file(path, path)?;
@@ -487,7 +491,7 @@ impl<'a> FileCollector<'a> {
 
     fn metadata(&self, path: &Path) -> Option<Metadata> {
         let found = path.metadata().ok();
-        found.filter(|_| self.follows_links || !path.is_symlink())
+        found.filter(|_| self.follows_links || !facts::is_symlink(path).unwrap_or(true))
     }
 
     fn relative_to_root<'p>(&self, destination: &'p Path) -> &'p Path {
@@ -603,7 +607,9 @@ impl<'a> FileCollector<'a> {
     ) -> Result {
         let is_one_of = |endings: &[&str]| endings.iter().any(|ending| key.ends_with(ending));
         let named = base.join(value.as_str().unwrap_or_default());
-        if !(is_one_of(&CERTIFICATE_KEYS) || is_one_of(&OTHER_FILE_KEYS)) || !named.is_file() {
+        if !(is_one_of(&CERTIFICATE_KEYS) || is_one_of(&OTHER_FILE_KEYS))
+            || !facts::is_file(&named)?
+        {
             return Ok(());
         }
 

@@ -9,7 +9,7 @@ use base::files::low_level;
 use base::paths::shell_quote;
 use base::{Error, Result};
 use ceremony::cli::backup::read_backup;
-use cli_support::instance_files::entries;
+use cli_support::instance_files::{entries, may_exist};
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_USER};
 use operator_protocol::log_names::AUDIT_DIR;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
@@ -41,7 +41,7 @@ impl Destination {
     pub(super) fn copy_path(&self) -> PathBuf {
         let usual = self.directory.join(&self.instance.name);
         let by_target = self.directory.join(file_name(&real_path(&self.folder())));
-        match !usual.exists() && BackupStampFile::LastBackup.path(&by_target).exists() {
+        match !may_exist(&usual) && may_exist(&BackupStampFile::LastBackup.path(&by_target)) {
             true => by_target,
             false => usual,
         }
@@ -65,9 +65,7 @@ impl Destination {
     pub(super) fn check_for_program(&self) -> Result {
         self.check()?;
 
-        let has_copied = BackupStampFile::LastOffsiteCopy
-            .path(&self.folder())
-            .exists();
+        let has_copied = facts::exists(&BackupStampFile::LastOffsiteCopy.path(&self.folder()))?;
         if has_copied && !self.is_mount_point() && entries(&self.directory)?.is_empty() {
             let what = format!("{} is empty", self.directory.display());
             return Err(refused(what).remedy_is(format!(
@@ -145,7 +143,8 @@ impl Destination {
     }
 
     fn is_mount_point(&self) -> bool {
-        self.directory.is_dir() && device(&self.directory) != device(&self.directory.join(".."))
+        facts::is_dir(&self.directory).unwrap_or(false)
+            && device(&self.directory) != device(&self.directory.join(".."))
     }
 
     /// Refuses a `copy` whose newest backup this machine has never had. That backup may be the last one with some key,
@@ -288,7 +287,7 @@ fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &P
 fn nearest_directory(path: &Path) -> PathBuf {
     let mut ancestors = path.ancestors().map(|ancestor| ancestor.join("."));
     ancestors
-        .find(|directory| directory.exists())
+        .find(|directory| facts::is_dir(directory).unwrap_or(false))
         .unwrap_or_else(|| "/".into())
 }
 

@@ -14,6 +14,7 @@ use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, DraftFile, FileVisibility, low_level};
 use base::text::{self, ZeroizingText};
+use cli_support::instance_files::may_exist;
 use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped};
 use cli_support::{Instance, InstanceKind};
 use login_server::verifier::PeriodicSyncWriter;
@@ -39,7 +40,7 @@ const RECOVERY_KEY: RequiredInput = RequiredInput {
 };
 
 pub(crate) fn is_configured(instance: &Instance) -> bool {
-    instance.etc(PUBLIC_KEY_FILE).exists()
+    may_exist(&instance.etc(PUBLIC_KEY_FILE))
 }
 
 /// The command that gives a login its first recovery key.
@@ -72,7 +73,7 @@ pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
             .remedy_is("name a file elsewhere with --recovery-key, and take it off this machine"));
         }
 
-        if !file.exists() {
+        if !facts::exists(&file)? {
             // A new key under the old name would take the place of the one that opens the earlier backups.
             if is_in_use(instance, &file)? {
                 let note = "the login service continues to use the recovery key that was written to that file. To replace the \
@@ -109,7 +110,7 @@ pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
 /// of that machine's directory.
 pub(crate) fn copy_from_peer(instance: &Instance, first: &Path) -> Result {
     let theirs = first.join(PUBLIC_KEY_FILE);
-    if !is_configured(instance) || !theirs.exists() {
+    if !is_configured(instance) || !facts::exists(&theirs)? {
         return Ok(());
     }
 
@@ -189,7 +190,7 @@ fn was_generated_for(instance: &Instance, file: &Path) -> bool {
 /// Refuses a file that the operator has not named, unless an interrupted run has generated it for this login service.
 /// Anybody may have a copy of another key, such as a trial's.
 pub(crate) fn ensure_absent_or_own(instance: &Instance, file: &Path) -> Result {
-    if !file.exists() || file.is_file() && was_generated_for(instance, file) {
+    if !facts::exists(file)? || facts::is_file(file)? && was_generated_for(instance, file) {
         return Ok(());
     }
 
@@ -205,7 +206,7 @@ pub(crate) fn ensure_absent_or_own(instance: &Instance, file: &Path) -> Result {
 /// Whether `source` has the key in use, or is where that key was written.
 pub(crate) fn is_in_use(instance: &Instance, source: &Path) -> Result<bool> {
     ensure_not_literal_key(source)?;
-    if is_stream(source) || source.exists() {
+    if is_stream(source) || facts::exists(source)? {
         return Ok(recipient(instance)? == Some(read(source)?.to_public()));
     }
     Ok(secret_key_path(instance) == std::path::absolute(source).ok())
@@ -221,13 +222,13 @@ pub(crate) fn secret_key_path(instance: &Instance) -> Option<PathBuf> {
 /// The file of the key in use, if it is still where it was written. After a restore, another file may have that path.
 pub(crate) fn secret_key_on_machine(instance: &Instance) -> Option<PathBuf> {
     secret_key_path(instance)
-        .filter(|file| file.exists() && is_in_use(instance, file).unwrap_or(false))
+        .filter(|file| may_exist(file) && is_in_use(instance, file).unwrap_or(false))
 }
 
 /// `None` if the login has no recovery key yet.
 pub(super) fn recipient(instance: &Instance) -> Result<Option<Recipient>> {
     let file = instance.etc(PUBLIC_KEY_FILE);
-    if !file.exists() {
+    if !facts::exists(&file)? {
         return Ok(None);
     }
 
@@ -273,7 +274,7 @@ pub(crate) fn read(source: &Path) -> Result<Identity> {
         return parse(&files::decode(source, &bytes)?).ok_or_else(|| no_key_error("the pipe"));
     }
 
-    if !source.is_file() {
+    if !facts::is_file(source).unwrap_or(false) {
         // The name is not repeated, because it may be a part of the key.
         return Err(
             usage("--recovery-key does not name an existing file").remedy_is(RECOVERY_KEY.remedy)
@@ -316,7 +317,8 @@ pub(crate) fn prompt() -> Result<Identity> {
         let found = match parse(&typed) {
             Some(key) => Ok(key),
             None if typed.starts_with('#') => continue,
-            None if file.is_file() => read(file),
+            // The error would show what was typed, which may be a part of the key.
+            None if facts::is_file(file).unwrap_or(false) => read(file),
             None => Err(no_key_error("the input is not a file name, and")),
         };
         match found {
