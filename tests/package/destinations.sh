@@ -40,7 +40,7 @@ at_vault() { setpriv --reuid east --regid east --clear-groups env -C home/east H
 
 E=(--root "$DIR/east")
 holder=(--holder-key ann.holder --passphrase-file passphrase)
-echo "correct horse battery staple" >passphrase
+(umask 077; echo "correct horse battery staple" >passphrase)
 dta holder new ann --passphrase-file passphrase
 init=(dta init east "${E[@]}" --public-authority localhost:24454 --softhsm --self-signed --yes --holder-pub ann.holder.pub "${holder[@]}")
 start() { serve east hsm authority proxy; servers=$(jobs -p | tail -n 3); }
@@ -83,7 +83,7 @@ restore_from /mnt/backups/east
 ok "a D-TA comes back from the manual's sshfs mount, which the doctor calls off-site"
 
 # Only the SFTP server stops, so the connection stays alive. The substitutions end only when nobody holds their pipes.
-server=$(pgrep -f '^sshd.*internal-sftp')
+server=$(pgrep -u east -f internal-sftp)
 kill -STOP "$server"
 [[ $(copy_finding) == "fail: "*"/mnt/backups is not responding" ]]
 [[ $(dta backup east "${E[@]}" 2>&1) == *"/mnt/backups is not responding"* ]]

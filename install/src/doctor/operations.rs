@@ -10,7 +10,6 @@ use audit::VerifierKey;
 use base::error::error_chain;
 use cli_support::{Instance, InstanceKind, ServerRole};
 use operator_protocol::log_names::verifier_for_all_nodes;
-use operator_protocol::operator::NotIssuingReason;
 use quorum::ManifestChain;
 use server_support::backup_stamps::{BackupStampFile, OVERDUE_AGE};
 use server_support::monitoring::{AUTHORITY_METRICS_PATH, LAST_SCRAPE_HEADER};
@@ -261,7 +260,11 @@ impl BackupFolderStatus {
             ),
             Some((_, BackupFreshness::Outdated)) => {
                 if self.live.is_sealed {
-                    remedy = NotIssuingReason::Sealed.remedy().to_owned();
+                    remedy = format!(
+                        "have the holders run `dta unlock --instance {}{}`",
+                        instance.name,
+                        instance.root_flag()
+                    );
                 }
                 (
                     FindingLevel::Fail,

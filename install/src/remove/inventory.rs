@@ -3,7 +3,6 @@
 //! A directory that the configuration names, or that a link or a mount leads to, may hold anything else.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
@@ -13,7 +12,8 @@ use base::time::{Timestamp, unix_seconds};
 use cli_support::instance_files::entries;
 use cli_support::{Instance, InstanceKind, REMOVED_INFIX};
 
-use super::{cannot_look, moved_instance, references};
+use super::{moved_instance, references};
+use crate::backup::mount::{MOUNT_TABLE, Mount};
 use crate::backup::{file_name, is_unit_of};
 
 /// In `/etc/dta`: the directory that all tunnels share.
@@ -33,8 +33,6 @@ const JOB_DIRS: [&str; 5] = [
     "var/lib/dta-tunnel",
     "run/dta-copy",
 ];
-
-const MOUNT_TABLE: &str = "/proc/self/mounts";
 
 pub(super) struct Inventory {
     /// What a removal renames, in that order. Set-up's drop-ins come last, so they show that a removal is unfinished.
@@ -63,10 +61,13 @@ impl Inventory {
             present.retain(|path| *path != instance.config_dir());
         }
 
-        let mounts = mount_points(Path::new(MOUNT_TABLE))?;
+        // Unlike a comparison of devices, the table shows bind mounts too.
+        let mounts = Mount::list(Path::new(MOUNT_TABLE))?;
         let (mounted, in_place): (Vec<_>, _) = present.into_iter().partition(|path| {
             let location = references::location(path);
-            mounts.iter().any(|mount| mount.starts_with(&location))
+            mounts
+                .iter()
+                .any(|mount| mount.target.starts_with(&location))
         });
         Ok(Self {
             in_place,
@@ -177,25 +178,4 @@ fn is_unit_file(name: &str, instance: &Instance) -> bool {
         _ => name.strip_prefix("stamp-").unwrap_or(name),
     };
     is_unit_of(unit, &instance.name)
-}
-
-/// Unlike a comparison of devices, this finds bind mounts too.
-pub(super) fn mount_points(table: &Path) -> Result<Vec<PathBuf>> {
-    let table = fs::read(table).map_err(|error| cannot_look(table, error))?;
-    let table = String::from_utf8_lossy(&table);
-    let fields = table.lines().filter_map(|line| line.split(' ').nth(1));
-
-    // The backslash comes last, so that its replacement begins no further escape.
-    let escapes = [
-        ("\\040", " "),
-        ("\\011", "\t"),
-        ("\\012", "\n"),
-        ("\\134", "\\"),
-    ];
-    let unescape = |field: &str| {
-        escapes
-            .iter()
-            .fold(field.to_owned(), |it, (from, to)| it.replace(from, to))
-    };
-    Ok(fields.map(|it| unescape(it).into()).collect())
 }

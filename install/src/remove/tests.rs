@@ -201,8 +201,8 @@ fn a_machine_is_prepared_for_a_restore_beside_backups_but_not_during_a_removal()
 fn a_guard_that_cannot_look_refuses() {
     let machine = machine_with_east();
     assert_refused(
-        inventory::mount_points(&machine.path("mounts")),
-        "cannot inspect",
+        crate::backup::mount::Mount::list(&machine.path("mounts")).map(drop),
+        "cannot read",
     );
 
     let neighbour = machine.write(
