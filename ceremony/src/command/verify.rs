@@ -34,13 +34,13 @@ use crate::verify::{ProvenFacts, TranscriptMismatch};
 /// Check that each ceremony's transcript, manifests and plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  dta ceremony verify\n  dta ceremony verify --transcript /mnt/backups/east/records\n  \
+    after_help = "Examples:\n  dta ceremony verify\n  dta ceremony verify --transcript east-log/records\n  \
         dta ceremony verify --transcript transcript-2.json --manifest manifest.json \
         --manifest manifest-2.json --plan reshare.toml\n\n\
         If the files do not match, or a ceremony's records are missing, it says so and exits with 4."
 )]
 pub struct VerifyTranscriptArgs {
-    /// One ceremony's transcript, or the directory `records` of a backup folder. Both are checked offline [default: all
+    /// One ceremony's transcript, or a directory `records` from `dta audit archive`. Both are checked offline [default: all
     /// records of the D-TA on this machine].
     #[arg(long, value_name = "FILE|DIR", conflicts_with_all = ["InstanceArgs", "root", "socket"])]
     transcript: Option<PathBuf>,
@@ -179,7 +179,7 @@ fn read_copy(directory: &Path) -> Result<Vec<(CeremonyRecords, ManifestChain)>> 
     if chains.is_empty() {
         let shown = directory.display();
         return Err(usage(format!("{shown} is not a directory with a D-TA's records"))
-            .remedy_is("name `records` in a backup folder, or pass a transcript with --manifest and --plan"));
+            .remedy_is("name the `records` that `dta audit archive --log FOLDER` unpacks from a backup, or pass a transcript with --manifest and --plan"));
     }
 
     let continued = Vec::from_iter(chains.iter().filter_map(|it| it.current().predecessor));

@@ -7,7 +7,7 @@ use audit::files::{CHECKPOINT, read_if_exists};
 use audit::{SHARD_RETENTION_DAYS, Timestamp, VerifierKey};
 use auditor::{ArchiveError, LogPieces, PiecedFile};
 use base::error::{conflict, error_chain, failed, refused};
-use base::files::{self, low_level};
+use base::files::{self, FileVisibility, low_level};
 use base::time::unix_seconds;
 use base::{Error, Result};
 use cli_support::instance_files::{create_error, entries};
@@ -189,10 +189,27 @@ pub(super) fn retire_log_dir(set: &BackupSet, live: &Path, key: &VerifierKey) ->
 
 /// The directory of pieces and the logs, oldest first, if `path` is a D-TA's backup folder or one of its backups.
 pub fn logs_at(path: &Path) -> Result<Option<(PathBuf, Vec<LogPieces>)>> {
-    let found = match BackupSet::from_file(path) {
-        Some(set) => set.read_index()?.map(|signed| (set, signed.index)),
-        None => BackupSet::newest_indexed(path)?,
-    };
-    let found = found.filter(|(_, index)| !index.logs.is_empty());
+    let found = index_at(path)?.filter(|(_, index)| !index.logs.is_empty());
     Ok(found.map(|(set, index)| (set.folder().join(PIECES_DIR), index.logs)))
+}
+
+/// Writes the ceremonies' records below `to`, if `path` is a D-TA's backup folder or one of its backups.
+pub fn unpack_records(path: &Path, to: &Path) -> Result {
+    let Some((set, index)) = index_at(path)? else {
+        return Ok(());
+    };
+
+    for (name, bytes) in index.read_records(set.folder()) {
+        let file = to.join(name);
+        files::create_directories(low_level::parent_directory(&file))?;
+        files::create(&file, &bytes, FileVisibility::Public)?;
+    }
+    Ok(())
+}
+
+fn index_at(path: &Path) -> Result<Option<(BackupSet, BackupIndex)>> {
+    match BackupSet::from_file(path) {
+        Some(set) => Ok(set.read_index()?.map(|signed| (set, signed.index))),
+        None => BackupSet::newest_indexed(path),
+    }
 }

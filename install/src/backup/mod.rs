@@ -58,7 +58,7 @@ pub use self::catch_up::{
 pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
 pub(crate) use self::contents::LOG_DIRS;
-pub use self::contents::logs_at;
+pub use self::contents::{logs_at, unpack_records};
 pub(crate) use self::copy::import_folder;
 pub(crate) use self::first_backup::{CopyToArgs, back_up_new_instance};
 use self::for_copiers::grant_copiers_read;

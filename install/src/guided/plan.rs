@@ -19,7 +19,6 @@ use operator_protocol::approval::TooFewApprovals;
 use operator_protocol::holder::HolderName;
 use operator_protocol::plan::template::write_approval;
 use operator_protocol::plan::{ApprovalPlan, CeremonyPlan, HolderSetPlan};
-use operator_protocol::records::RECORDS_DIR;
 use quorum::{HolderKey, Manifest, ManifestChain, SetKind};
 
 use crate::facts;
@@ -354,8 +353,9 @@ impl CeremonyPlanner<'_> {
     fn approvers_to_keep(&self, recovery: RecoveryTarget<'_>) -> Result<Option<ApprovalPlan>> {
         let chain = recovery.chain;
         let instance = Some(self.instance);
-        let directory = recovery.backup.with_file_name(RECORDS_DIR);
-        let records = records::read(&directory, instance, chain)?;
+        let directory = tempfile::tempdir().map_err(failed)?;
+        crate::backup::unpack_records(recovery.backup, directory.path())?;
+        let records = records::read(directory.path(), instance, chain)?;
         let last = current_set_plan::find(&records, instance, chain);
 
         if last.is_none() && recovery.has_approvers != Some(false) {

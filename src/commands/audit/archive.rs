@@ -1,5 +1,5 @@
 //! `dta audit archive`: moves closed shards to an archive, and verifies each one separately. It also unpacks
-//! the logs in a backup folder.
+//! the logs and the ceremonies' records in a backup folder.
 
 use std::path::{Path, PathBuf};
 
@@ -11,6 +11,7 @@ use base::{Error, ExitKind, Result};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_diagnostic;
 use operator_protocol::log_names::AUDIT_DIR;
+use operator_protocol::records::RECORDS_DIR;
 use serde_json::json;
 use server_support::file_ownership::ChownOnDrop;
 
@@ -41,6 +42,7 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
                 usage("a backup folder is only unpacked").remedy_is("omit --remove and --vkey")
             );
         }
+        install::backup::unpack_records(path, &args.out.join(RECORDS_DIR))?;
         return unpack(&store, &logs, &args.out);
     }
 

@@ -78,8 +78,7 @@ second_round new-share alice dave
 enter carol
 bring ceremony unlock carol
 follow 'guide/ceremonies/reshare.md#Replace a holder' 3
-mkdir -p "$MACHINE/mnt/backups/east"
-cp -r "$MACHINE/var/lib/dta/east/records" "$MACHINE/mnt/backups/east"
+dta audit archive --log "$MACHINE/var/backups/dta/east" --out east-log
 follow 'guide/ceremonies/reshare.md#Verify' 1
 
 # Erin replaces Carol, with everybody at the machine.

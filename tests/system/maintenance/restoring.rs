@@ -163,6 +163,12 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
     // Auditors keep both lost logs.
     let verified = east.sh(VERIFY_OLD_LOGS);
     assert_eq!(verified.ok().lines().count(), 2);
+
+    // The first ceremony's records have come through both restores.
+    let kept = east.sh("dta ceremony verify --root .").ok();
+    assert_output_contains(&kept, "The ceremony of manifest 1:");
+    let copied = east.sh("dta ceremony verify --transcript unpacked/records");
+    assert_eq!(copied.ok(), kept);
 }
 
 #[test]
