@@ -1,35 +1,45 @@
 //! One D-TA with its operator, who takes the steps. The model is only what the program has reported to that operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use tempfile::TempDir;
-use test_support::full_disk::FullDisk;
+use test_support::full_disk::{FullDisk, NEVER};
 
+use super::destination::Destination;
 use super::holders::{AnswerSource, DESTROY_OLD_SHARES, Holders, M, PEOPLE, key_flags, names};
-use super::invariant::RestoreInputs;
-use super::machine::{Machine, log, printed, run, sh, succeeded};
+use super::invariant::CheckedBackups;
+use super::machine::{Machine, log, printed, run, sh};
 use super::steps::{Luck, Operation, Step};
 use crate::common::process::{CommandOutput, free_port};
 use crate::instances::guided_setup::WAITING;
 
 /// Parts of the paths whose writes count towards a kill: the machine's files, the operator's, and the off-site disk's.
 const KILL_PLACES: &str = "/live/var/:/live/etc/:east-reshare-:/.dta-:/off-site/";
+/// Every backup has this customer.
+pub(super) const FIRST_CUSTOMER: &str = "shop2";
 
 /// What the program has reported so far.
 #[derive(Debug, Default)]
 pub(super) struct Model {
-    /// The server share that each customer has got. It stands for the customer's master key.
-    pub(super) server_shares: BTreeMap<String, String>,
-    /// The customers whose master keys were reported as copied off-site.
+    /// What `dta customer add` has printed for each customer. It has the commitment of the master key.
+    pub(super) customers: BTreeMap<String, String>,
+    /// The server share of the [`FIRST_CUSTOMER`].
+    pub(super) server_share: String,
+    /// The customers whose master keys were reported as copied, by a destination that did not lie.
     pub(super) copied: Vec<String>,
     /// The epoch of the last reshare that has reported success.
     pub(super) reshared_to: u64,
     /// The HSMs that the operator keeps connected, by the names of their instances. The active one is the first.
     pub(super) hsms: Vec<String>,
+    /// The D-TA's HSMs when the last reshare or removal began.
+    pub(super) hsms_in_history: Vec<String>,
+    /// Each epoch that has ended, or may end, with a plan that forgets the backups from before it.
+    pub(super) forgets: BTreeSet<u64>,
+    has_asked_to_forget: bool,
+    /// Whether the destination has ever lied. The folder's record of the last copy then proves nothing.
+    was_lied_to: bool,
 }
 
 pub(super) struct History {
@@ -37,25 +47,27 @@ pub(super) struct History {
     pub(super) top: PathBuf,
     pub(super) live: Machine,
     pub(super) holders: Holders,
+    pub(super) destination: Destination,
     pub(super) model: Model,
     /// The last answer of `dta status`.
     pub(super) status: Value,
-    /// What the last restore depended on.
-    pub(super) last_checked: RestoreInputs,
+    /// False if the authority was killed since that answer.
+    pub(super) is_status_current: bool,
+    pub(super) checked: CheckedBackups,
     /// Numbers the customers, the HSMs and the directories for documents.
     counter: u32,
     machine_disk: FullDisk,
     off_site_disk: FullDisk,
-    /// A directory on another file system, which has the mount point `off-site`.
-    mounts: TempDir,
 }
 
 impl History {
     /// Initialises a D-TA with one customer, and sets up its off-site backup.
     pub(super) fn begin(top: &Path, seed: u64) -> Self {
+        let live = Machine::new(top, "live");
         let mut history = Self {
             top: top.to_owned(),
-            live: Machine::new(top, "live"),
+            destination: Destination::new(&live.root),
+            live,
             holders: Holders::new(top, seed),
             model: Model {
                 reshared_to: 1,
@@ -63,25 +75,19 @@ impl History {
                 ..Model::default()
             },
             status: Value::Null,
-            last_checked: RestoreInputs::default(),
+            is_status_current: true,
+            checked: CheckedBackups::default(),
             counter: 1,
             machine_disk: FullDisk::new(),
             off_site_disk: FullDisk::new(),
-            mounts: tempfile::tempdir_in("/var/tmp").unwrap(),
         };
         history.initialise();
         history.operate(Operation::AddCustomer, Luck::Good).ok();
+        history.model.server_share = history.fetch_server_share(&history.live);
 
-        let device = |path: &Path| path.metadata().unwrap().dev();
-        assert_ne!(device(top), device(history.mounts.path()));
-        fs::create_dir(history.off_site()).unwrap();
-        history
-            .live
-            .dta(&format!("backup --copy-to {:?}", history.off_site()))
-            .ok();
-        history.note_copy();
-        sh(top, "cp -a live/var/backups/dta/east stolen").ok();
-        history.last_checked = history.restore_inputs();
+        let copy_to = format!("backup --copy-to {:?}", history.destination.mount_point());
+        history.run_with(&copy_to, Luck::Good).ok();
+        history.check();
         history
     }
 
@@ -124,12 +130,19 @@ impl History {
                 self.model.hsms.reverse();
                 self.restart();
             }
-            Step::Unmount => self.unmount(),
-            Step::Mount => self.mount(),
+            Step::Unmount => self.destination.unmount(),
+            Step::Mount => self.destination.mount(),
+            Step::BeginLie(lie) => {
+                self.model.was_lied_to = true;
+                self.destination.set_lie(Some(lie));
+            }
+            Step::EndLie => self.destination.set_lie(None),
+            Step::Restore => self.restore_any(),
         }
     }
 
-    /// Once the bad luck is over, no history may leave the operator stuck: a backup succeeds, and so does a reshare.
+    /// Once the bad luck is over, no history may leave the operator stuck: a backup, a reshare and a drill succeed.
+    /// The machine is lost before the next copy.
     pub(super) fn end(&mut self) {
         self.take(Step::Restart);
         self.operate(Operation::Backup, Luck::Good).ok();
@@ -149,33 +162,9 @@ impl History {
             self.model.reshared_to > 1,
             "no reshare has reported success"
         );
-        self.check(Step::Run(Operation::Reshare, Luck::Good));
-    }
-
-    pub(super) fn off_site(&self) -> PathBuf {
-        self.mounts.path().join("off-site")
-    }
-
-    /// The off-site disk, whether it is mounted or not.
-    pub(super) fn off_site_disk(&self) -> PathBuf {
-        match self.off_site().is_symlink() {
-            true => self.mounts.path().join("unmounted"),
-            false => self.off_site(),
-        }
-    }
-
-    /// The mount point becomes an empty directory of the machine's own file system.
-    fn unmount(&self) {
-        let empty = self.live.root.join("mnt");
-        fs::create_dir_all(&empty).unwrap();
-        fs::rename(self.off_site(), self.mounts.path().join("unmounted")).unwrap();
-        symlink(empty, self.off_site()).unwrap();
-    }
-
-    fn mount(&self) {
-        let disk = self.off_site_disk();
-        fs::remove_file(self.off_site()).unwrap();
-        fs::rename(disk, self.off_site()).unwrap();
+        self.operate(Operation::Drill, Luck::Good).ok();
+        self.check();
+        self.restore_earlier();
     }
 
     // --- Commands ---
@@ -193,6 +182,8 @@ impl History {
             }
             Operation::Reshare => self.reshare("", luck),
             Operation::ReplaceHolder(place) => self.replace_holder(place, luck),
+            Operation::Forget => self.forget(luck),
+            Operation::Drill => self.drill(),
             Operation::Cancel => self.run_with("reshare --cancel", luck),
             Operation::AddHsm => self.add_hsm(luck),
             Operation::RemoveHsm => self.remove_hsm(luck),
@@ -203,7 +194,7 @@ impl History {
     fn run_with(&mut self, line: &str, luck: Luck) -> CommandOutput {
         let mut environment = self.machine_disk.environment(KILL_PLACES);
         match luck {
-            Luck::Good => {}
+            Luck::Good => self.machine_disk.kill_at(NEVER),
             Luck::KillAt(write) => self.machine_disk.kill_at(write),
             Luck::FullAt(write) => {
                 self.off_site_disk.fill_at(write);
@@ -211,11 +202,15 @@ impl History {
             }
             Luck::FailedSync => self.machine_disk.fail_syncs(),
         }
+        let (preload, library) = environment[0];
+        let libraries = format!("{library}:{}", self.destination.create_only.display());
+        environment[0] = (preload, &libraries);
+
         let shares = self.holders.shares();
         let output = self.live.dta_with(line, &environment);
         self.machine_disk.make_room();
         match luck {
-            Luck::KillAt(_) => log(
+            Luck::Good | Luck::KillAt(_) => log(
                 &self.top,
                 &format!("[{} writes and syncs]", self.machine_disk.writes()),
             ),
@@ -223,9 +218,10 @@ impl History {
                 &self.top,
                 &format!("[{} writes off-site]", self.off_site_disk.writes()),
             ),
-            Luck::Good | Luck::FailedSync => {}
+            Luck::FailedSync => {}
         }
 
+        self.destination.settle();
         self.holders.obey(&printed(&output), &shares);
         self.refresh_status();
         output
@@ -233,22 +229,46 @@ impl History {
 
     fn refresh_status(&mut self) {
         let status = self.live.status();
-        if !status["set"].is_object() {
-            return;
+        self.is_status_current = status["set"].is_object();
+        if self.is_status_current {
+            let (epoch, members) = (self.epoch(), self.member_hsms());
+            self.status = status;
+            if self.epoch() != epoch || self.member_hsms().len() < members.len() {
+                self.model.hsms_in_history = members;
+            }
+
+            // The doctor and the metrics call the off-site backup current when these two agree.
+            let stamp = fs::read(self.live.root.join("var/backups/dta/east/last-copy"));
+            let stamp: Value =
+                serde_json::from_slice(&stamp.unwrap_or_default()).unwrap_or_default();
+            if !self.model.was_lied_to
+                && stamp["fingerprint"].is_string()
+                && stamp["fingerprint"] == self.status["fingerprint"]
+            {
+                self.note_copy();
+            }
         }
 
-        // The doctor and the metrics call the off-site backup current when these two agree.
-        let stamp =
-            fs::read(self.live.root.join("var/backups/dta/east/last-copy")).unwrap_or_default();
-        let stamp: Value = serde_json::from_slice(&stamp).unwrap_or_default();
-        if stamp["fingerprint"].is_string() && stamp["fingerprint"] == status["fingerprint"] {
-            self.note_copy();
+        // The operator reads the plan.
+        let epoch = self.epoch();
+        match fs::read_to_string(self.holders.plan(epoch + 1)) {
+            Ok(plan) if plan.contains("\nforget_backups_before") => {
+                assert!(self.model.has_asked_to_forget, "{plan}");
+                self.model.forgets.insert(epoch);
+            }
+            Ok(_) => drop(self.model.forgets.remove(&epoch)),
+            Err(_) => {}
         }
-        self.status = status;
+    }
+
+    fn epoch(&self) -> u64 {
+        self.status["set"]["epoch"].as_u64().unwrap()
     }
 
     fn note_copy(&mut self) {
-        self.model.copied = self.model.server_shares.keys().cloned().collect();
+        if self.destination.lie.is_none() {
+            self.model.copied = self.model.customers.keys().cloned().collect();
+        }
     }
 
     fn add_customer(&mut self, luck: Luck) -> CommandOutput {
@@ -265,26 +285,22 @@ impl History {
         );
 
         if output.code == 0 {
-            let _proxy = self.live.start_proxy();
-            match self.fetch_server_share(&self.live, &name) {
-                Ok(share) => drop(self.model.server_shares.insert(name, share)),
-                // The kill may have hit the authority just after its reply.
-                Err(why) => assert!(matches!(luck, Luck::KillAt(_)), "{why}"),
+            self.model.customers.insert(name, output.stdout.clone());
+            // Success says that a configured copy has the key.
+            if !self.destination.backups.is_empty() {
+                self.note_copy();
             }
         }
         output
     }
 
-    /// The customer takes the node keys that the operator sends after a change of HSMs, and accepts a new log.
-    pub(super) fn fetch_server_share(
-        &self,
-        machine: &Machine,
-        customer: &str,
-    ) -> Result<String, String> {
-        let shown = succeeded(machine.dta(&format!("customer show {customer} --json")))?;
-        let shown: Value = serde_json::from_str(&shown).unwrap();
+    /// The first customer takes the node keys that the operator sends after a change of HSMs, and accepts a new log.
+    pub(super) fn fetch_server_share(&self, machine: &Machine) -> String {
+        let _proxy = machine.start_proxy();
+        let shown = machine.dta(&format!("customer show {FIRST_CUSTOMER} --json"));
+        let shown: Value = serde_json::from_str(&shown.ok()).unwrap();
         let head = format!(
-            "key_file = '{customer}.key'\n[[dta]]\nca_file = '../live/etc/dta/east/ca.pem'\n"
+            "key_file = '{FIRST_CUSTOMER}.key'\n[[dta]]\nca_file = '../live/etc/dta/east/ca.pem'\n"
         );
         let config = shown["customer_toml"]
             .as_str()
@@ -293,11 +309,42 @@ impl History {
         fs::write(self.top.join("keys/customer.toml"), config).unwrap();
         sh(&self.top, "rm -rf state keys/seen").ok();
 
-        succeeded(run(
+        run(
             &self.top.join("keys"),
             "request server-share --config customer.toml --raw",
             &[],
-        ))
+        )
+        .ok()
+    }
+
+    /// The drill's backup stays on the machine, as the manual has it.
+    fn drill(&mut self) -> CommandOutput {
+        let backup = format!("drill-{}.backup", self.counter);
+        let made = self.run_with(&format!("backup --out {backup}"), Luck::Good);
+        if made.code != 0 {
+            return made;
+        }
+
+        let quorum = self.holders.quorum(&self.status["set"], "keys").unwrap();
+        let flags = String::from_iter(quorum.into_iter().map(|(_, flags)| flags));
+        let output = self.run_with(
+            &format!("ceremony drill --backup {backup} {flags}"),
+            Luck::Good,
+        );
+        if output.code == 0 {
+            self.holders.note_drill(self.epoch());
+        }
+        output
+    }
+
+    fn forget(&mut self, luck: Luck) -> CommandOutput {
+        self.model.has_asked_to_forget = true;
+        let output = self.reshare("--forget-earlier-backups", luck);
+        assert!(
+            output.code != 0 || self.model.forgets.contains(&(self.epoch() - 1)),
+            "a reshare that forgets nothing has reported success"
+        );
+        output
     }
 
     fn reshare(&mut self, flags: &str, luck: Luck) -> CommandOutput {
@@ -308,7 +355,7 @@ impl History {
                 told.contains(DESTROY_OLD_SHARES) || told.contains("already done"),
                 "{told}"
             );
-            self.model.reshared_to = self.status["set"]["epoch"].as_u64().unwrap();
+            self.model.reshared_to = self.epoch();
         }
         output
     }
@@ -363,8 +410,8 @@ impl History {
         self.live.start_hsm(&name);
 
         let socket = format!("--hsm-socket {:?}", self.live.hsm_socket(&name));
-        let output = self.change_hsms("add", &socket, &socket, luck);
         self.model.hsms.push(name);
+        let output = self.change_hsms("add", &socket, &socket, luck);
         if output.code == 0 {
             self.restart();
         }
@@ -425,7 +472,7 @@ impl History {
     }
 
     /// A holder must be able to answer. The authority may refuse, because an earlier step has broken its disk.
-    fn submit_hsm_answers(&self, verb: &str, remote: &[&str]) -> Result<(), CommandOutput> {
+    fn submit_hsm_answers(&mut self, verb: &str, remote: &[&str]) -> Result<(), CommandOutput> {
         let operate = |flags: String| {
             let output = self.live.dta(&format!("hsm {verb} {flags}"));
             if output.code == 0 {
@@ -446,7 +493,7 @@ impl History {
                 "--purpose hsm-{verb} --plan ../live/hsms.toml {}",
                 key_flags("keys", name)
             );
-            self.holders.answer(&request, &flags, &answer).ok();
+            self.holders.answer_change(&request, &flags, &answer).ok();
             operate(format!("--submit {answer:?}"))?;
         }
         Ok(())
@@ -487,7 +534,7 @@ impl History {
         sh(&self.top, &edit).ok();
         self.start_authority();
 
-        if let Err(why) = self.holders.unlock(&self.live, "keys", &["keys"]) {
+        if let Err(why) = self.holders.unlock(&self.live, "keys") {
             panic!("the live D-TA cannot be unlocked: {why}");
         }
         self.refresh_status();

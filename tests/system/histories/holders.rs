@@ -1,15 +1,19 @@
-//! Holders who do exactly what the program prints. They destroy a share when they are told to, and never otherwise.
+//! Holders who do exactly what the program prints. They destroy a share as soon as anything tells them to, and never
+//! otherwise. They keep a key history only if their tool tells them to.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Hex;
 use base::files::low_level::entries;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, sharefile};
 use holder::key_fingerprint::ClaimedKeyOwner;
 use operator_protocol::holder::HolderPublicKeys;
+use quorum::{AuthorityId, HolderSet, QuorumSecret, SetKind, ShareCollector};
 use serde_json::Value;
 
-use super::machine::{Machine, log, run, sh, succeeded};
+use super::machine::{Machine, log, printed, run, sh, succeeded};
 use crate::common::process::CommandOutput;
 use crate::common::{PASSPHRASE, write_private};
 use crate::instances::guided_setup::WAITING;
@@ -26,6 +30,15 @@ const DESTROY_NEW_SHARES: [&str; 2] = [
     "destroy any share that the earlier one gave them",
 ];
 
+/// What a holder's own tool says.
+const DESTROY_AFTER_DRILL: &str = "Keep your old share until a drill of the new shares has passed";
+const KEEP_HISTORY: &str = "Keep every .history file";
+
+/// This directory stands for the holders' own media. It has their keys, and only the files that the program has saved there.
+pub(super) const KEPT: &str = "keys";
+/// This one has what they have got rid of. Only a dishonest holder looks there.
+pub(super) const DESTROYED: &str = "destroyed";
+
 /// How a holder takes a turn.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum AnswerSource {
@@ -35,8 +48,6 @@ pub(super) enum AnswerSource {
     Directory,
 }
 
-/// `keys` stands for the holders' own media. It has their keys, and only the shares that the program has saved there.
-/// Those that they were told to destroy are in `destroyed`, where only a dishonest holder looks.
 pub(super) struct Holders {
     top: PathBuf,
     seed: u64,
@@ -46,6 +57,12 @@ pub(super) struct Holders {
     new_epoch: u64,
     /// The text of the last request that they have answered.
     answered: String,
+    /// Whether their tool has told them to keep their old shares only until a drill.
+    awaits_drill: bool,
+    /// The key histories that they were told to keep.
+    histories: Vec<PathBuf>,
+    /// The decrypted key of each of the [`PEOPLE`].
+    secrets: [HolderSecrets; 4],
 }
 
 impl Holders {
@@ -61,34 +78,66 @@ impl Holders {
             .ok();
         }
 
+        let passphrase = Passphrase::from_file(&top.join("pass")).unwrap();
+        let key_files = PEOPLE.map(|name| top.join(format!("keys/{name}.holder")));
         Self {
             top: top.to_owned(),
             seed,
             step: 0,
             new_epoch: 1,
             answered: String::new(),
+            awaits_drill: false,
+            histories: Vec::new(),
+            secrets: key_files.map(|file| HolderSecrets::open(&file, &passphrase).unwrap()),
         }
     }
 
-    /// The seed and the step fix the choice, however many turns the earlier steps have had.
+    /// The seed and the step fix a choice, however many choices the earlier steps have had.
+    pub(super) fn draw(&self, topic: &str) -> usize {
+        let Hex(hash) = base::sha256(format!("{} {} {topic}", self.seed, self.step).as_bytes());
+        hash[0].into()
+    }
+
     pub(super) fn source(&self, name: &str) -> AnswerSource {
-        let Hex(hash) = base::sha256(format!("{} {} {name}", self.seed, self.step).as_bytes());
-        match hash[0] % 2 {
+        match self.draw(name) % 2 {
             0 => AnswerSource::Keyboard,
             _ => AnswerSource::Directory,
         }
     }
 
+    pub(super) fn files(&self, place: &str, extension: &str) -> Vec<PathBuf> {
+        let mut files = entries(&self.top.join(place)).unwrap();
+        files.retain(|file| file.extension().is_some_and(|it| it == extension));
+        files
+    }
+
     /// The share files on the holders' own media.
     pub(super) fn shares(&self) -> Vec<PathBuf> {
-        let mut files = entries(&self.top.join("keys")).unwrap();
-        files.retain(|file| file.extension().is_some_and(|it| it == "share"));
-        files
+        self.files(KEPT, "share")
+    }
+
+    /// The secret of a set, if the directory `place` has M of its shares.
+    pub(super) fn combine(
+        &self,
+        place: &str,
+        authority: AuthorityId,
+        set: &HolderSet,
+    ) -> Option<QuorumSecret> {
+        let mut collector = ShareCollector::for_set(authority, (SetKind::Unlock, set), []);
+        for (name, key) in PEOPLE.iter().zip(&self.secrets) {
+            if let Some(file) = self.share_of_set(place, name, &set.set_id().to_string()) {
+                let share = sharefile::open(&file, key).unwrap();
+                let verdict = collector.offer(share.share().index(), share.encoded());
+                assert!(verdict.is_accepted(), "{verdict}");
+            }
+        }
+        collector.combine().ok()
     }
 
     /// Does what a command has printed, and receives the plan if the command has written one. `earlier` are the shares
     /// from before that command, which may also have given a holder a new one.
     pub(super) fn obey(&mut self, printed: &str, earlier: &[PathBuf]) {
+        self.obey_own_tool(printed);
         if printed.contains(DESTROY_OLD_SHARES) {
             self.destroy(earlier, |epoch| epoch < self.new_epoch);
         }
@@ -103,13 +152,41 @@ impl Holders {
         }
     }
 
+    fn obey_own_tool(&mut self, printed: &str) {
+        self.awaits_drill |= printed.contains(DESTROY_AFTER_DRILL);
+
+        let saved = self.files(KEPT, "history");
+        if printed.contains(KEEP_HISTORY) {
+            self.histories = saved;
+            return;
+        }
+        for file in saved.iter().filter(|it| !self.histories.contains(it)) {
+            self.discard(file);
+        }
+    }
+
+    /// A drill has passed with the shares of `epoch`.
+    pub(super) fn note_drill(&self, epoch: u64) {
+        if self.awaits_drill {
+            self.destroy(&self.shares(), |of_share| of_share < epoch);
+        }
+    }
+
+    fn discard(&self, file: &Path) {
+        let name = file.file_name().unwrap();
+        log(
+            &self.top,
+            &format!("its holder destroys {}", name.display()),
+        );
+        fs::rename(file, self.top.join(DESTROYED).join(name)).unwrap();
+    }
+
     fn destroy(&self, shares: &[PathBuf], is_meant: impl Fn(u64) -> bool) {
         for share in shares {
             // A share's name ends with its epoch, its index and the number of the copy.
             let name = share.file_name().unwrap().to_str().unwrap();
             if is_meant(name.rsplit('-').nth(2).unwrap().parse().unwrap()) {
-                log(&self.top, &format!("its holder destroys {name}"));
-                fs::rename(share, self.top.join("destroyed").join(name)).unwrap();
+                self.discard(share);
             }
         }
     }
@@ -134,7 +211,7 @@ impl Holders {
         let mut turns = Vec::new();
         for name in members {
             let mut flags = key_flags("keys", name);
-            if let Some(share) = self.share("keys", name, current) {
+            if let Some(share) = self.share(name, current) {
                 flags += &format!(" --share {share:?} {fingerprints}");
             }
             turns.push((name, flags));
@@ -142,45 +219,61 @@ impl Holders {
         turns
     }
 
-    pub(super) fn answer_reshare(&self, live: &Machine, name: &str, flags: &str) {
+    pub(super) fn answer_reshare(&mut self, live: &Machine, name: &str, flags: &str) {
         let plan = self.plan(self.new_epoch);
         let flags = format!("--purpose reshare --plan {plan:?} --dir . {flags}");
-        self.answer(
+        self.answer_change(
             &self.request(self.new_epoch),
             &flags,
             &live.root.join(format!("{name}.txt")),
         );
     }
 
-    /// A holder answers at home. The answer replaces their earlier one in the operator's directory.
-    pub(super) fn answer(&self, request: &Path, flags: &str, answer: &Path) -> CommandOutput {
+    /// A holder answers a reshare or a change of HSMs at home, and does what the tool says.
+    pub(super) fn answer_change(
+        &mut self,
+        request: &Path,
+        flags: &str,
+        answer: &Path,
+    ) -> CommandOutput {
+        let output = self.answer(request, flags, answer);
+        self.obey_own_tool(&printed(&output));
+        output
+    }
+
+    /// The answer replaces the holder's earlier one in the operator's directory.
+    fn answer(&self, request: &Path, flags: &str, answer: &Path) -> CommandOutput {
         let _ = fs::remove_file(answer);
         let line = format!("answer {request:?} {flags} --out {answer:?}");
         run(&self.top.join("keys"), &line, &[])
     }
 
-    /// Unlocks a machine with the key files in the directory `keys`, and the shares in the directories `shares`.
-    pub(super) fn unlock(
+    /// M holders of a set, each with the flags for their share and for their key file in the directory `keys`.
+    pub(super) fn quorum<'a>(
         &self,
-        machine: &Machine,
+        set: &'a Value,
         keys: &str,
-        shares: &[&str],
-    ) -> Result<(), String> {
-        let set = machine.status()["set"].take();
+    ) -> Result<Vec<(&'a str, String)>, String> {
         let mut turns = Vec::new();
-        for name in names(&set) {
-            if let Some(share) = shares
-                .iter()
-                .find_map(|place| self.share(place, name, &set))
-            {
-                turns.push((name, format!("--share {share:?} {}", key_flags(keys, name))));
+        for name in names(set) {
+            if let Some(share) = self.share(name, set) {
+                turns.push((
+                    name,
+                    format!(" --share {share:?} {}", key_flags(keys, name)),
+                ));
             }
         }
         if turns.len() < M {
             return Err(format!("too few holders have their shares of {set}"));
         }
+        turns.truncate(M);
+        Ok(turns)
+    }
 
-        for (name, flags) in &turns[..M] {
+    /// Unlocks a machine with the key files in the directory `keys`.
+    pub(super) fn unlock(&self, machine: &Machine, keys: &str) -> Result<(), String> {
+        let set = machine.status()["set"].take();
+        for (name, flags) in &self.quorum(&set, keys)? {
             match self.source(name) {
                 AnswerSource::Keyboard => {
                     succeeded(machine.dta(&format!("unlock --take-over-hsm --no-wait {flags}")))?;
@@ -214,14 +307,19 @@ impl Holders {
         exchange()
     }
 
-    /// A holder's share of a set, if the directory `place` has it.
-    fn share(&self, place: &str, name: &str, set: &Value) -> Option<PathBuf> {
-        let label = format!("-{name}-{}-", set["id"].as_str()?);
-        let mut shares = entries(&self.top.join(place)).unwrap().into_iter();
+    /// The share that a holder has kept of a set, as `dta status` shows it.
+    fn share(&self, name: &str, set: &Value) -> Option<PathBuf> {
+        self.share_of_set(KEPT, name, set["id"].as_str()?)
+    }
+
+    fn share_of_set(&self, place: &str, name: &str, set_id: &str) -> Option<PathBuf> {
+        let label = format!("-{name}-{set_id}-");
+        let mut shares = self.files(place, "share").into_iter();
         shares.find(|share| share.to_str().unwrap().contains(&label))
     }
 
-    fn plan(&self, epoch: u64) -> PathBuf {
+    /// The operator's plan for the reshare that begins `epoch`.
+    pub(super) fn plan(&self, epoch: u64) -> PathBuf {
         self.top.join(format!("live/east-reshare-{epoch}.toml"))
     }
 

@@ -1,160 +1,179 @@
 //! What must hold after every step of a history.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use state::backup::StateBackup;
 
 use super::history::History;
-use super::machine::{Machine, log, printed, run, sh};
-use super::steps::{Luck, Step};
-use crate::instances::guided_setup::WAITING;
+use super::holders::{DESTROYED, KEPT};
+use super::locks::EpochLocks;
 
-/// What a restore depends on. One costs more than most steps, so it is repeated only if it could end differently.
+/// The result of the last check. Only a new backup needs checking while the inputs stay the same.
 #[derive(Default)]
-pub(super) struct RestoreInputs {
-    /// The off-site files, the manifest and the program's reports. Any change counts.
-    state: String,
-    /// The kept shares, and the seal keys. Only a loss counts.
-    secrets: BTreeSet<String>,
+pub(super) struct CheckedBackups {
+    /// The seal keys, the holders' files, and what the exemptions depend on.
+    inputs: String,
+    /// For each off-site backup, every way in which today's holders decrypt it.
+    pub(super) ways: BTreeMap<String, Vec<WayToRestore>>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct WayToRestore {
+    pub(super) hsm: String,
+    pub(super) history: Option<PathBuf>,
 }
 
 impl History {
-    pub(super) fn check(&mut self, after: Step) {
-        let inputs = self.restore_inputs();
-        // A commit whose outcome is unknown shows in none of the inputs.
-        let may_hide_commit = matches!(after, Step::Run(_, Luck::KillAt(_) | Luck::FailedSync));
-
-        let before = &self.last_checked;
-        if may_hide_commit
-            || inputs.state != before.state
-            || !inputs.secrets.is_superset(&before.secrets)
-        {
+    pub(super) fn check(&mut self) {
+        let inputs = self.check_inputs();
+        if inputs != self.checked.inputs {
             self.check_that_former_holders_open_nothing();
-            self.check_that_the_off_site_backup_restores();
-            self.last_checked = inputs;
+            self.checked = CheckedBackups {
+                inputs,
+                ways: BTreeMap::new(),
+            };
         }
+
+        for (name, ways) in self.decrypt_unchecked_backups() {
+            self.check_that_it_restores(&name, &ways);
+            self.checked.ways.insert(name, ways);
+        }
+        self.check_that_reported_keys_are_off_site();
     }
 
-    pub(super) fn restore_inputs(&self) -> RestoreInputs {
-        let disk = self.off_site_disk();
-        let files = sh(
-            &self.top,
-            &format!("find {disk:?} -type f -printf '%P %s %T@\\n'"),
-        )
-        .ok();
-        let manifest = (&self.status["set"], self.member_hsms());
-        let reports = (&self.model.copied, self.model.reshared_to);
+    fn check_inputs(&self) -> String {
+        let model = &self.model;
+        let seal_keys = Vec::from_iter(model.hsms.iter().map(|hsm| self.live.seal_keys(hsm)));
+        let files = [KEPT, DESTROYED].map(|place| {
+            ["share", "history"].map(|extension| self.holders.files(place, extension))
+        });
+        let members = (self.member_hsms(), self.is_status_current);
+        let reports = (model.reshared_to, &model.forgets, &model.hsms_in_history);
+        format!("{seal_keys:?} {files:?} {members:?} {reports:?}")
+    }
 
-        let shares = self.holders.shares();
-        let mut secrets = BTreeSet::from_iter(shares.iter().map(|it| it.display().to_string()));
+    /// The machine is lost now, and the operator's directory with it.
+    fn decrypt_unchecked_backups(&self) -> BTreeMap<String, Vec<WayToRestore>> {
+        let backups = self.destination.backups.iter();
+        let unchecked =
+            Vec::from_iter(backups.filter(|(name, _)| !self.checked.ways.contains_key(*name)));
+        let mut ways = BTreeMap::from_iter(unchecked.iter().map(|it| (it.0.clone(), Vec::new())));
+        if unchecked.is_empty() {
+            return ways;
+        }
+
+        // A history may decrypt any backup. Without one, a backup has only its own wraps.
+        let mut attempts = Vec::new();
+        for file in self.holders.files(KEPT, "history") {
+            attempts.push((EpochLocks::of_history(&file), unchecked.clone()));
+        }
+        for &(name, backup) in &unchecked {
+            attempts.push((EpochLocks::of_backup(backup), vec![(name, backup)]));
+        }
+
         for hsm in &self.model.hsms {
-            let epochs = self.live.seal_key_epochs(hsm);
-            secrets.extend(epochs.iter().map(|epoch| format!("{hsm} {epoch}")));
-        }
-
-        RestoreInputs {
-            state: format!("{files} {manifest:?} {reports:?}"),
-            secrets,
-        }
-    }
-
-    /// The machine is lost now, and the operator's directory with it. With one of its HSMs, each master key that was
-    /// reported as copied issues the same share.
-    fn check_that_the_off_site_backup_restores(&self) {
-        log(&self.top, "\n--- a restore from the off-site backup");
-        let folder = self.off_site_disk().join("east");
-        let restored = match self.restore_with_any_hsm(&folder, &["keys"]) {
-            Ok(restored) => restored,
-            Err(why) => panic!("the D-TA is lost with its machine: {why}"),
-        };
-
-        let _proxy = restored.start_proxy();
-        for customer in &self.model.copied {
-            let issued = self.fetch_server_share(&restored, customer);
-            assert!(
-                issued.as_ref() == Ok(&self.model.server_shares[customer]),
-                "the master key of {customer} was reported as copied, but is lost: {issued:?}"
-            );
-        }
-    }
-
-    /// After a reshare has reported success, former holders have a backup of their time, and have destroyed no share.
-    fn check_that_former_holders_open_nothing(&self) {
-        let epoch = self.model.reshared_to;
-        let checked = self.top.join(format!("checked-{epoch}"));
-        if epoch == 1 || checked.exists() {
-            return;
-        }
-
-        // Former holders need not use our program, so its refusal below would not be enough.
-        for name in self.member_hsms() {
-            let epochs = self.live.seal_key_epochs(&name);
-            assert!(
-                epochs.iter().all(|of_key| *of_key >= epoch),
-                "the reshare to epoch {epoch} has reported success, but {name} has the seal keys of {epochs:?}"
-            );
-        }
-
-        log(&self.top, "\n--- former holders try a backup of their time");
-        let attempt = self.restore_with_any_hsm(&self.top.join("stolen"), &["keys", "destroyed"]);
-        assert!(
-            attempt.is_err(),
-            "former holders have opened a backup from before epoch {epoch}"
-        );
-
-        // Today's holders are the next reshare's former holders.
-        sh(
-            &self.top,
-            &format!("rm -r stolen; cp -a live/var/backups/dta/east stolen; touch {checked:?}"),
-        )
-        .ok();
-    }
-
-    fn restore_with_any_hsm(&self, folder: &Path, shares: &[&str]) -> Result<Machine, String> {
-        let mut failures = String::new();
-        for hsm in &self.model.hsms {
-            match self.restore(folder, hsm, shares) {
-                Ok(restored) => return Ok(restored),
-                Err(why) => failures += &format!("\nwith the HSM {hsm}: {why}"),
+            let client = self.live.hsm(hsm);
+            for (locks, backups) in &attempts {
+                let Some(key) = locks.open(&client, &self.holders, KEPT) else {
+                    continue;
+                };
+                for (name, _) in backups.iter().filter(|it| locks.decrypts(&key, it.1)) {
+                    ways.get_mut(*name).unwrap().push(WayToRestore {
+                        hsm: hsm.clone(),
+                        history: locks.history_file().map(Into::into),
+                    });
+                }
             }
         }
-        Err(failures)
+        ways
     }
 
-    /// Restores a backup folder on an empty machine with a copy of one HSM, and unlocks it with the shares in these
-    /// directories.
-    fn restore(&self, folder: &Path, hsm: &str, shares: &[&str]) -> Result<Machine, String> {
-        let mut machine = Machine::new(&self.top, "restored");
-        self.live.clone_hsm(hsm, &machine);
+    /// Each of today's HSMs restores the backup, except as docs/specification/key-history.md lists. No history has a
+    /// recovery or an undone change, so two exceptions are left.
+    fn check_that_it_restores(&self, name: &str, ways: &[WayToRestore]) {
+        let backup = &self.destination.backups[name];
+        let mut owing = self.member_hsms();
+        owing.retain(|hsm| !self.is_added_after(hsm, backup));
 
-        let etc = "../live/etc/dta/east";
-        let vkey = fs::read_to_string(self.live.root.join("etc/dta/east/authority.vkey")).unwrap();
-        let id = &vkey["dta/".len()..][..64];
-        let restore = format!(
-            "restore {folder:?} --root . --yes --authority-id {id} --token-label dta-{hsm} --pin-file pin \
-             --tls-key {etc}/tls.key --tls-cert {etc}/tls.pem --ca-file {etc}/ca.pem"
+        let mut is_forgotten = false;
+        let mut failing = Vec::new();
+        for hsm in &owing {
+            let restores = ways.iter().any(|way| way.hsm == *hsm);
+            if self.has_forgotten(hsm, backup) {
+                is_forgotten = true;
+                assert!(!restores, "{name} was forgotten, but restores: {ways:?}");
+            } else if !restores {
+                failing.push(hsm);
+            }
+        }
+
+        // After a kill, nobody knows which HSMs the D-TA has.
+        assert!(
+            (failing.is_empty() || !self.is_status_current) && (is_forgotten || !ways.is_empty()),
+            "the off-site backup {name} of epoch {} does not restore with the HSMs {failing:?}",
+            epoch_of(backup)
         );
-        let mut output = run(&machine.root, &restore, &[]);
-        if output.code != WAITING && printed(&output).contains("--accept-older") {
-            output = run(&machine.root, &format!("{restore} --accept-older"), &[]);
-        }
-        if !printed(&output).contains("the services are not running yet") {
-            return Err(output.stderr);
-        }
-
-        // The restore has chosen the instance that serves this HSM.
-        let config = fs::read_to_string(machine.config("authority")).unwrap();
-        let socket = config.lines().find(|line| line.starts_with("hsm_socket"));
-        machine.start_hsm(socket.unwrap().rsplit('/').nth(1).unwrap());
-        machine.start_authority(&[]);
-
-        // The holders move their checkpoint files aside, as the manual says for a restore.
-        sh(
-            &self.top,
-            "mkdir restored/keys; cp -p keys/*.holder restored/keys",
-        )
-        .ok();
-        self.holders.unlock(&machine, "restored/keys", shares)?;
-        Ok(machine)
     }
+
+    fn is_added_after(&self, hsm: &str, backup: &StateBackup) -> bool {
+        let mut listed = backup.chain().current().hsm_keys.iter();
+        !self.model.hsms_in_history.iter().any(|name| name == hsm)
+            && !listed.any(|key| key.token_label.as_str() == format!("dta-{hsm}"))
+    }
+
+    /// Whether the operator has asked to forget this backup, and that reshare has destroyed the seal key on this HSM.
+    fn has_forgotten(&self, hsm: &str, backup: &StateBackup) -> bool {
+        let mut ended = self.model.forgets.range(epoch_of(backup) + 1..);
+        ended.any(|ended| self.live.seal_key_epochs(hsm).iter().all(|it| it > ended))
+    }
+
+    fn check_that_reported_keys_are_off_site(&self) {
+        let mut commitments = BTreeSet::new();
+        for backup in self.destination.backups.values() {
+            let registry = backup.registry().unwrap();
+            commitments.extend(registry.master_keys().map(|it| hex::encode(it.commitment)));
+        }
+
+        for customer in &self.model.copied {
+            let section = &self.model.customers[customer];
+            assert!(
+                commitments.iter().any(|it| section.contains(it)),
+                "the master key of {customer} was reported as copied, but no off-site backup has it"
+            );
+        }
+    }
+
+    /// Former holders have every backup and every history, and have destroyed no share. They need not use our program.
+    fn check_that_former_holders_open_nothing(&self) {
+        let histories = [KEPT, DESTROYED].map(|place| self.holders.files(place, "history"));
+        let histories = histories.iter().flatten();
+        let backups = self.destination.backups.values();
+        let all_locks = Vec::from_iter(
+            (histories.map(|file| EpochLocks::of_history(file)))
+                .chain(backups.map(EpochLocks::of_backup)),
+        );
+
+        for hsm in self.member_hsms() {
+            let epoch = self.model.reshared_to;
+            let epochs = self.live.seal_key_epochs(&hsm);
+            assert!(
+                epochs.iter().all(|of_key| *of_key >= epoch),
+                "the reshare to epoch {epoch} has reported success, but {hsm} has the seal keys of {epochs:?}"
+            );
+
+            let client = self.live.hsm(&hsm);
+            for locks in &all_locks {
+                assert!(
+                    locks.open(&client, &self.holders, DESTROYED).is_none(),
+                    "{hsm} and the shares that holders were told to destroy yield the K of set {}",
+                    locks.manifest.unlock.set_id()
+                );
+            }
+        }
+    }
+}
+
+fn epoch_of(backup: &StateBackup) -> u64 {
+    backup.chain().current().unlock.epoch().number().into()
 }

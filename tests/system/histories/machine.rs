@@ -1,6 +1,6 @@
 //! A machine of the D-TA `east`: a directory for `--root`, and the processes that run there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::net::UnixStream;
@@ -109,13 +109,20 @@ impl Machine {
         self.root.join(format!("run/dta/{name}/hsm.sock"))
     }
 
-    /// The epoch of each seal key on an HSM.
+    pub(super) fn hsm(&self, name: &str) -> HsmClient {
+        HsmClient::connect(&self.hsm_socket(name)).unwrap()
+    }
+
+    /// The label of each seal key on an HSM.
+    pub(super) fn seal_keys(&self, name: &str) -> BTreeSet<String> {
+        let labels = self.hsm(name).list_keys("dta-seal-").unwrap();
+        labels.iter().map(|it| it.as_str().to_owned()).collect()
+    }
+
     pub(super) fn seal_key_epochs(&self, name: &str) -> Vec<u64> {
-        let hsm = HsmClient::connect(&self.hsm_socket(name)).unwrap();
-        let labels = hsm.list_keys("dta-seal-").unwrap();
-        let epochs = labels.iter().map(|label| label.as_str().rsplit('-').next());
-        epochs
-            .map(|epoch| epoch.unwrap().parse().unwrap())
+        let labels = self.seal_keys(name).into_iter();
+        labels
+            .map(|label| label.rsplit('-').next().unwrap().parse().unwrap())
             .collect()
     }
 
@@ -123,7 +130,7 @@ impl Machine {
     pub(super) fn clone_hsm(&self, name: &str, other: &Self) {
         let (ours, theirs) = (self.root.display(), other.root.display());
         let token = format!("var/lib/dta-hsm/{name}");
-        let hsm = HsmClient::connect(&self.hsm_socket(name)).unwrap();
+        let hsm = self.hsm(name);
         wait_for("a whole copy of the token", || {
             let copied = sh(
                 &self.root,

@@ -1,8 +1,8 @@
 //! Generated histories of a D-TA, with the real programs and SoftHSM2.
 //!
 //! A seed gives a list of [steps], which are what operators and bad luck do. A [history] runs them, while the [holders] do
-//! exactly what the program prints. After each step, the [invariant] must hold: **the off-site backup, the HSMs and the
-//! shares that the holders were told to keep restore the D-TA, and former holders open nothing.**
+//! exactly what the program prints. After each step, the [invariant] must hold: **every backup that ever reached the
+//! [destination] restores with an HSM and what the holders were told to keep, and former holders open none.**
 //!
 //! In each unlock, reshare and change of HSMs, the seed also decides who comes to the keyboard and who answers from home.
 //!
@@ -10,10 +10,13 @@
 //! `DTA_TEST_HISTORIES=7` or `=100-199` chooses the seeds, and `DTA_TEST_PROGRAM` another `dta`. A seed fixes the steps.
 //! The authority also writes in the background, so a kill may come a little earlier or later in another run.
 
+mod destination;
 mod history;
 mod holders;
 mod invariant;
+mod locks;
 mod machine;
+mod restore;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -55,7 +58,9 @@ fn no_history_loses_a_d_ta_or_leaves_it_open_to_former_holders() {
 #[test]
 fn every_sample_has_every_kind_of_step_and_differs_from_the_others() {
     let all_kinds = BTreeSet::from_iter(SEEDS.flat_map(kinds_of_step));
-    assert!(all_kinds.contains("ReplaceHolder") && all_kinds.contains("FailedSync"));
+    for kind in ["Forget", "Drill", "Restore", "KeepsOldState", "FailedSync"] {
+        assert!(all_kinds.contains(kind), "{kind}");
+    }
 
     let samples = ["1", "2", "3", "4"].map(|commit| sample(shuffled_by(commit, SEEDS)));
     for seeds in &samples {
@@ -74,7 +79,7 @@ fn holds_for(seed: u64) -> bool {
         for step in steps::generate(seed) {
             taken.push(format!("{step:?}"));
             history.take(step);
-            history.check(step);
+            history.check();
         }
 
         taken.push("the end, without bad luck".to_owned());

@@ -6,6 +6,8 @@
 use crate::reshares::reshare_faults::SeededRng;
 
 const TASKS: usize = 3;
+/// About how many writes a copy makes off-site.
+const WRITES_OF_A_COPY: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Step {
@@ -20,6 +22,19 @@ pub(super) enum Step {
     /// The off-site disk is missing from now on.
     Unmount,
     Mount,
+    /// The destination reports success from now on, whatever it keeps.
+    BeginLie(Lie),
+    EndLie,
+    /// An off-site backup is restored on another machine.
+    Restore,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Lie {
+    /// The operator's own program copies nothing.
+    KeepsNothing,
+    /// A write cache takes the copy and reads it back, and then loses it.
+    KeepsOldState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,7 +46,11 @@ pub(super) enum Operation {
     Reshare,
     /// `dta reshare`, with flags that replace the holder at this place in the set.
     ReplaceHolder(usize),
+    /// `dta reshare --forget-earlier-backups`
+    Forget,
     Cancel,
+    /// M holders decrypt a new backup with their current shares.
+    Drill,
     AddHsm,
     RemoveHsm,
 }
@@ -66,18 +85,41 @@ struct StepGenerator {
 
 impl StepGenerator {
     fn task(&mut self) {
+        // A lie goes unnoticed, so it may outlast its task.
+        match self.below(6) {
+            0 => self.steps.push(Step::BeginLie(Lie::KeepsNothing)),
+            1 => self.steps.push(Step::BeginLie(Lie::KeepsOldState)),
+            2 | 3 if self.is_lying() => self.steps.push(Step::EndLie),
+            _ => {}
+        }
+
         match self.below(10) {
             0 => self.run(Operation::AddCustomer),
-            1 | 2 => {
+            1 => {
                 self.push(Operation::AddCustomer);
                 self.run(Operation::Backup);
             }
-            3 | 4 => self.change_hsms(),
-            _ => self.reshare(),
+            2..=4 => self.change_hsms(),
+            5 => self.forget(),
+            _ => {
+                let opening = self.pick_reshare();
+                self.reshare(opening);
+            }
+        }
+
+        // Without systemd, nothing else copies the backup of a reshare or of a change of HSMs.
+        if self.below(2) == 0 {
+            self.push(Operation::Backup);
         }
     }
 
-    fn reshare(&mut self) {
+    fn is_lying(&self) -> bool {
+        let mut latest_first = self.steps.iter().rev();
+        let last = latest_first.find(|step| matches!(step, Step::BeginLie(_) | Step::EndLie));
+        matches!(last, Some(Step::BeginLie(_)))
+    }
+
+    fn reshare(&mut self, opening: Operation) {
         // An earlier attempt may still be open, with or without answers.
         if self.below(4) == 0 {
             let place = self.below(3);
@@ -86,10 +128,23 @@ impl StepGenerator {
             self.react();
         }
 
-        let opening = self.pick_reshare();
         self.push(opening);
         self.steps.push(Step::Answer);
         self.run(Operation::Reshare);
+        if self.below(3) == 0 {
+            self.push(Operation::Drill);
+        }
+    }
+
+    /// Only the second reshare has anything to forget.
+    fn forget(&mut self) {
+        if !self.steps.contains(&Step::Answer) {
+            self.push(Operation::Reshare);
+            self.steps.push(Step::Answer);
+            self.push(Operation::Reshare);
+            self.push(Operation::Backup);
+        }
+        self.reshare(Operation::Forget);
     }
 
     fn change_hsms(&mut self) {
@@ -104,12 +159,15 @@ impl StepGenerator {
 
     /// Runs a command, more often than not with bad luck. The operator then tries a few things, and repairs the fault.
     fn run(&mut self, operation: Operation) {
-        let (writes, off_site_writes) = operation.writes();
-        let (luck, repair) = match self.below(11) {
+        let copies = matches!(operation, Operation::AddCustomer | Operation::Backup);
+        let (luck, repair) = match self.below(if copies { 11 } else { 7 }) {
             0 | 1 => return self.push(operation),
-            2..=4 => (Luck::KillAt(1 + self.below(writes)), Some(Step::Restart)),
-            5 | 6 => (Luck::FullAt(1 + self.below(off_site_writes)), None),
-            7 | 8 => (Luck::FailedSync, Some(Step::Restart)),
+            2..=4 => {
+                let write = 1 + self.below(operation.writes());
+                (Luck::KillAt(write), Some(Step::Restart))
+            }
+            5 | 6 => (Luck::FailedSync, Some(Step::Restart)),
+            7 | 8 => (Luck::FullAt(1 + self.below(WRITES_OF_A_COPY)), None),
             _ => {
                 self.steps.push(Step::Unmount);
                 (Luck::Good, Some(Step::Mount))
@@ -128,7 +186,7 @@ impl StepGenerator {
 
     /// What an operator may try after a surprise.
     fn react(&mut self) {
-        match self.below(9) {
+        match self.below(12) {
             0..=2 => self.push(Operation::Cancel),
             3..=5 => {
                 let operation = self.pick_reshare();
@@ -136,6 +194,8 @@ impl StepGenerator {
             }
             6 => self.push(Operation::Backup),
             7 => self.push(Operation::AddCustomer),
+            8 => self.push(Operation::Drill),
+            9 | 10 => self.steps.push(Step::Restore),
             _ => self.steps.push(Step::Restart),
         }
     }
@@ -157,14 +217,12 @@ impl StepGenerator {
 }
 
 impl Operation {
-    /// About how many writes and syncs this makes in all, and how many writes to the off-site disk. Bad luck that is due
-    /// after the last one never comes.
-    fn writes(self) -> (usize, usize) {
+    /// About how many writes and syncs this makes. Bad luck that is due after the last one never comes.
+    fn writes(self) -> usize {
         match self {
-            Self::AddCustomer | Self::Cancel | Self::ReplaceHolder(_) => (20, 1),
-            Self::Backup | Self::AddHsm => (100, 16),
-            Self::Reshare => (270, 22),
-            Self::RemoveHsm => (340, 30),
+            Self::Cancel | Self::Drill | Self::Forget | Self::ReplaceHolder(_) => 20,
+            Self::AddCustomer | Self::Backup | Self::AddHsm => 80,
+            Self::Reshare | Self::RemoveHsm => 120,
         }
     }
 }
