@@ -35,6 +35,7 @@ mod systemd_units;
 #[cfg(test)]
 mod testing;
 mod unlock;
+mod writing;
 
 pub use accept_log::{CustomerAcceptLogArgs, accept_log};
 pub use certificate::{CertificateCommand, proxy_ca, run_certificate};

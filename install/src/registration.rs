@@ -5,8 +5,9 @@
 
 use std::path::Path;
 
+use crate::writing::write_public;
 use base::error::{ErrorContext, refused};
-use base::files::{self, FileVisibility};
+use base::files;
 use base::{Error, Hash, Result, json, sha256};
 use client::config::{DtaPins, LOCAL_CA_COMMENT};
 use login::settings::Origin;
@@ -114,8 +115,7 @@ impl RegistrationAnswer {
         let mut table = self.table_with_unique_name(taken)?;
         if let Some(ca) = &self.ca {
             let file = format!("ca-{}.pem", hex::encode(&sha256(ca.as_bytes()).0[..8]));
-            let content = ca.as_bytes();
-            files::replace(&directory.join(&file), content, FileVisibility::Public)?;
+            write_public(&directory.join(&file), ca)?;
             table.insert("ca_file".into(), file.into());
         }
         Ok(table)

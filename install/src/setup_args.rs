@@ -19,11 +19,13 @@ use zeroize::Zeroizing;
 
 use crate::certificate::{
     CertificateRenewal, CertificateSource, ServiceFile, TlsListenerConfig,
-    ensure_issued_by_named_ca, read_cas, read_supplied_identity,
+    ensure_issued_by_named_ca, generate_certificate, read_cas, read_supplied_identity, record_ca,
+    recorded_ca,
 };
 use crate::facts;
 use crate::hsm_library::{self, LibraryAccess};
 use crate::setup::monitoring::MonitorArgs;
+use crate::writing::write_private;
 
 /// The flags of `dta setup` that only a D-TA takes.
 const DTA_FLAGS: [&str; 8] = [
@@ -230,15 +232,11 @@ impl DtaSetupArgs {
             &Vec::from_iter(given.map(|(_, key, given)| (key, given))),
         )?;
 
-        match &self.pin_file {
-            Some(file) => instance.write_file(
-                &instance.etc("pin"),
-                read_pin(Some(file))?.as_bytes(),
-                (SERVICE_USER, None),
-                0o600,
-            ),
-            None => Ok(()),
+        if let Some(file) = &self.pin_file {
+            let pin = read_pin(Some(file))?;
+            write_private(instance, &instance.etc("pin"), pin.as_bytes(), SERVICE_USER)?;
         }
+        Ok(())
     }
 
     pub(crate) fn collect_inputs(
@@ -248,20 +246,13 @@ impl DtaSetupArgs {
     ) -> Result<DtaSetupInputs> {
         let names_a_token =
             self.token_label.is_some() || self.pin_file.is_some() || !self.access.is_empty();
-        let module = match names_a_token {
-            true => Some(flag_or_prompt(
-                self.module.clone(),
-                "PKCS#11 library of the HSM: ",
-                HSM,
-                parse_module,
-            )?),
-            false => optional_file(
-                self.softhsm,
-                &self.module,
-                "PKCS#11 library of the HSM (Enter: a SoftHSM2 token for a trial): ",
-                HSM,
-                parse_module,
-            )?,
+        let module = match self.softhsm {
+            true => None,
+            false => {
+                let otherwise = (!names_a_token).then_some("a SoftHSM2 token for a trial");
+                let what = "PKCS#11 library of the HSM";
+                file_or_prompt(&self.module, what, otherwise, HSM, parse_module)?
+            }
         };
 
         let (module, token_label, pin) = match module {
@@ -342,37 +333,19 @@ impl CertificateArgs {
 
     /// Returns the flags, after prompting for those that are missing.
     pub(crate) fn prompt_for_missing(&self) -> Result<Self> {
-        let chain = match self.tls_key.is_some() || self.ca_file.is_some() {
-            true => Some(flag_or_prompt(
-                self.tls_cert.clone(),
-                "TLS certificate file: ",
-                CERTIFICATE,
-                existing_file,
-            )?),
-            false => optional_file(
-                self.self_signed,
-                &self.tls_cert,
-                "TLS certificate file (Enter: create one): ",
-                CERTIFICATE,
-                existing_file,
-            )?,
+        let ask = |given: &Option<PathBuf>, what: &str, otherwise: Option<&str>| {
+            file_or_prompt(given, what, otherwise, CERTIFICATE, existing_file)
         };
-
-        let key = |_| {
-            flag_or_prompt(
-                self.tls_key.clone(),
-                "its private key file: ",
-                CERTIFICATE,
-                existing_file,
-            )
-        };
-
-        Ok(Self {
-            self_signed: chain.is_none(),
-            tls_key: chain.as_ref().map(key).transpose()?,
-            tls_cert: chain,
-            ca_file: self.ca_file.clone(),
-        })
+        let mut all = self.clone();
+        if !self.self_signed {
+            let otherwise = (!self.has_any()).then_some("create one");
+            all.tls_cert = ask(&self.tls_cert, "TLS certificate file", otherwise)?;
+        }
+        match all.tls_cert {
+            Some(_) => all.tls_key = ask(&self.tls_key, "its private key file", None)?,
+            None => all.self_signed = true,
+        }
+        Ok(all)
     }
 
     /// Gives a listener that is set up what these flags name, unless it has that already. Returns whether it has changed.
@@ -452,12 +425,8 @@ impl ListenArgs {
 
         let read = read_supplied_identity([&chain, &key], ["--tls-cert", "--tls-key"])?.chain;
         if let Some(file) = &asked.ca_file {
-            ensure_issued_by_named_ca(&ConfiguredCertificate::for_server(
-                read,
-                None,
-                &read_cas(file)?,
-            ))
-            .map_err(|error| error.with_exit(ExitKind::Usage))?;
+            let verified = ConfiguredCertificate::for_server(read, None, &read_cas(file)?);
+            ensure_issued_by_named_ca(&verified).map_err(|it| it.with_exit(ExitKind::Usage))?;
         }
 
         let service_file = |file: &Path, copy| {
@@ -495,38 +464,29 @@ impl ListenArgs {
     ) -> Result {
         let Some([chain, key]) = given else {
             if !facts::exists(&instance.etc("tls.pem"))? {
-                crate::certificate::generate_certificate(
-                    instance,
-                    host,
-                    role.user(),
-                    &instance.config_dir(),
-                )?;
+                generate_certificate(instance, host, role.user(), &instance.config_dir())?;
             }
             return Ok(());
         };
 
         chain.deliver(instance)?;
         key.deliver(instance)?;
-        if let Some(file) = self
-            .certificate
-            .ca_file
-            .as_ref()
-            .filter(|_| crate::certificate::recorded_ca(instance).is_none())
+        let ca_file = self.certificate.ca_file.as_deref();
+        if let Some(file) = ca_file
+            && recorded_ca(instance).is_none()
         {
-            crate::certificate::record_ca(instance, file)?;
+            record_ca(instance, file)?;
         }
 
         // An earlier run may have copied other files.
         let renewal = CertificateRenewal {
             source: CertificateSource::Files(&chain.source, Some(&key.source)),
-            ca_file: self.certificate.ca_file.as_deref(),
+            ca_file,
             force: false,
         };
-        let is_copied = [chain, key]
-            .iter()
-            .any(|file| file.source != file.destination);
+        let is_copied = chain.source != chain.destination || key.source != key.destination;
         match TlsListenerConfig::find(&instance.config_dir(), role) {
-            Some(listener) if is_copied || renewal.ca_file.is_some() => {
+            Some(listener) if is_copied || ca_file.is_some() => {
                 renewal.apply(instance, &listener).map(drop)
             }
             _ => Ok(()),
@@ -594,18 +554,25 @@ pub(crate) fn flag_or_prompt<T>(
     }
 }
 
-/// Returns an optional file, from its flag or a prompt.
-fn optional_file(
-    none: bool,
-    file: &Option<PathBuf>,
-    prompt: &str,
+/// Returns the flag's file, or prompts for `what`. If the prompt offers something `otherwise`, Enter gives `None`.
+fn file_or_prompt(
+    given: &Option<PathBuf>,
+    what: &str,
+    otherwise: Option<&str>,
     needed: RequiredInput,
     parse: fn(&str) -> Result<PathBuf, String>,
 ) -> Result<Option<PathBuf>> {
-    let given = (none || file.is_some()).then(|| file.clone());
-    flag_or_prompt(given, prompt, needed, |text| {
-        (!text.is_empty()).then(|| parse(text)).transpose()
-    })
+    let offer = otherwise.map(|it| format!(" (Enter: {it})"));
+    let prompt = format!("{what}{}: ", offer.unwrap_or_default());
+    flag_or_prompt(
+        given.clone().map(Some),
+        &prompt,
+        needed,
+        |text| match text {
+            "" if otherwise.is_some() => Ok(None),
+            _ => parse(text).map(Some),
+        },
+    )
 }
 
 pub(crate) fn default_listen_address(public: &str) -> Result<SocketAddr> {

@@ -295,7 +295,8 @@ pub(crate) fn wait_until(is_true: impl Fn() -> bool) -> bool {
 }
 
 /// Has a running service read its configuration again. Returns false if that is left to the operator.
-pub(crate) fn reload(instance: &Instance, unit: &str, is_running: bool) -> Result<bool> {
+pub(crate) fn reload(instance: &Instance, role: ServerRole, is_running: bool) -> Result<bool> {
+    let unit = &instance.unit(role);
     if instance.has_systemd() {
         systemctl(&["try-reload-or-restart", unit])?;
     } else if is_running {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::error::{error_chain, failed, refused, usage};
-use base::files::{self, FileVisibility};
+use base::files;
 use base::{Error, Result};
 use clap::ValueEnum;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -26,6 +26,8 @@ use super::{
 };
 use crate::setup_args::existing_file;
 use crate::steps;
+use crate::writing::write_private;
+use crate::writing::write_public;
 
 /// certbot tells its hooks by this variable where the renewed files are.
 const CERTBOT_VARIABLE: &str = "RENEWED_LINEAGE";
@@ -75,11 +77,13 @@ fn tls_role_parser() -> impl TypedValueParser<Value = ServerRole> {
 }
 
 pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
-    let certbot_directory = std::env::var_os(CERTBOT_VARIABLE).map(PathBuf::from);
-    let (chain, key) = match (&args.tls_cert, certbot_directory) {
-        _ if args.self_signed => (None, None),
-        (Some(chain), _) => (Some(chain.clone()), args.tls_key.clone()),
-        (None, Some(at)) => (Some(at.join("fullchain.pem")), Some(at.join("privkey.pem"))),
+    let certbot_files = std::env::var_os(CERTBOT_VARIABLE)
+        .map(|at| ["fullchain.pem", "privkey.pem"].map(|name| Path::new(&at).join(name)));
+    let is_certbot = args.tls_cert.is_none() && !args.self_signed;
+    let source = match (&args.tls_cert, &certbot_files) {
+        _ if args.self_signed => CertificateSource::SelfSigned,
+        (Some(chain), _) => CertificateSource::Files(chain, args.tls_key.as_deref()),
+        (None, Some([chain, key])) => CertificateSource::Files(chain, Some(key)),
         (None, None) => {
             return Err(
                 usage("no certificate was specified").remedy_is("pass --tls-cert and --tls-key")
@@ -88,14 +92,8 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     };
 
     let mut instances = Instance::all(&args.instance.root)?;
-    instances.retain(|instance| {
-        instance.is_named()
-            && args
-                .instance
-                .name
-                .as_ref()
-                .is_none_or(|name| *name == instance.name)
-    });
+    let named = args.instance.name.as_ref();
+    instances.retain(|it| it.is_named() && named.is_none_or(|name| *name == it.name));
 
     // A supplied certificate names its hosts. A generated one is for a single instance.
     if args.self_signed && instances.len() > 1 {
@@ -113,16 +111,15 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             }
 
             hosts.extend(listener.callers.host.clone());
-            let is_meant = match (&chain, listener.host()) {
-                (None, _) => listener.role != ServerRole::Console,
-                (Some(chain), Some(host)) => covers_host(chain, host)?,
-                (Some(_), None) => args.instance.name.is_some(),
+            let is_meant = match (source, listener.host()) {
+                (CertificateSource::SelfSigned, _) => listener.role != ServerRole::Console,
+                (CertificateSource::Files(chain, _), Some(host)) => covers_host(chain, host)?,
+                (CertificateSource::Files(..), None) => named.is_some(),
             };
             if is_meant {
-                chosen.push((
-                    Instance::new(&instance.name, &instance.root, &[listener.role.user()])?,
-                    listener,
-                ));
+                let users = [listener.role.user()];
+                let writable = Instance::new(&instance.name, &instance.root, &users)?;
+                chosen.push((writable, listener));
             }
         }
     }
@@ -137,7 +134,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             ))
             .remedy_is("get a certificate that lists the host name as a subject alternative name"),
         };
-        if args.tls_cert.is_some() || args.self_signed || args.instance.name.is_some() {
+        if !is_certbot || named.is_some() {
             return Err(error);
         }
 
@@ -146,15 +143,10 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     }
 
     let renewal = CertificateRenewal {
-        source: chain
-            .as_deref()
-            .map_or(CertificateSource::SelfSigned, |chain| {
-                CertificateSource::Files(chain, key.as_deref())
-            }),
+        source,
         ca_file: args.ca_file.as_deref(),
         force: args.force,
     };
-    let is_certbot = args.tls_cert.is_none() && !args.self_signed;
     renew_each(&renewal, &chosen, is_certbot)
 }
 
@@ -180,11 +172,10 @@ fn renew_each(
     is_certbot: bool,
 ) -> Result {
     // All are checked first, because services may share their files.
-    let checked = Vec::from_iter(
-        chosen
-            .iter()
-            .map(|(instance, listener)| renewal.validate(instance, listener)),
-    );
+    let mut checked = Vec::new();
+    for (instance, listener) in chosen {
+        checked.push(renewal.validate(instance, listener));
+    }
 
     let mut done = Vec::new();
     let mut failures = Vec::new();
@@ -413,21 +404,16 @@ impl ValidatedRenewal<'_> {
         let has_other_ca = self.update_recorded_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
 
-        let unit = instance.unit(role);
         let left = self.new.time_left();
         let mut is_due = self.was_served;
         // A running service finds new files by itself, but reads its configuration only at a reload.
         if has_moved || self.is_forced {
-            is_due &= steps::reload(instance, &unit, self.was_served)?;
+            is_due &= steps::reload(instance, role, self.was_served)?;
         }
         if role == ServerRole::Portal && has_other_ca && instance.has_role(ServerRole::Console) {
             let ca = super::recorded_ca(instance).map(|file| file.display().to_string());
             instance.update_settings(ServerRole::Console, &[("ca_file", ca)])?;
-            steps::reload(
-                instance,
-                &instance.unit(ServerRole::Console),
-                self.was_served,
-            )?;
+            steps::reload(instance, ServerRole::Console, self.was_served)?;
         }
 
         let is_served = || {
@@ -485,7 +471,7 @@ impl ValidatedRenewal<'_> {
             Some(pem) if fs::read_to_string(&file).is_ok_and(|old| old == *pem) => {
                 return Ok(false);
             }
-            Some(pem) => files::replace(&file, pem.as_bytes(), FileVisibility::Public)?,
+            Some(pem) => write_public(&file, pem)?,
             None if !files::exists(&file)? || self.new.trust == ChainTrust::PrivateCa => {
                 return Ok(false);
             }
@@ -517,14 +503,8 @@ impl ValidatedRenewal<'_> {
 
         let chain = certificates_to_pem(&self.new.chain.certificates());
         let key = self.identity.key_pem();
-        let put_secret = |text: &str| {
-            instance.write_file(
-                &key_file,
-                text.as_bytes(),
-                (listener.role.user(), None),
-                0o600,
-            )
-        };
+        let user = listener.role.user();
+        let put_secret = |text: &str| write_private(instance, &key_file, text.as_bytes(), user);
 
         if chain_file == key_file {
             put_secret(&base::text::ZeroizingText::new(

@@ -10,7 +10,9 @@ use cli_support::ServerRole;
 use login_server::portal_protocol::PortalAudience;
 use login_server::{portal, verifier};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
 use server_support::certificates::{
@@ -40,18 +42,16 @@ impl TlsListenerConfig {
             return Ok(None);
         }
 
-        Ok(match role {
+        let (callers, listen, files) = match role {
             ServerRole::Proxy => {
                 let config: proxy::Config = load(&file)?;
-                Some(Self {
-                    role,
-                    callers: CertificateRequirements::for_public_server(
-                        &file,
-                        Some(config.public_authority.host()),
-                    ),
-                    listen: config.listen,
-                    files: [config.tls_cert, config.tls_key],
-                })
+                let host = Some(config.public_authority.host());
+                let callers = CertificateRequirements::for_public_server(&file, host);
+                (
+                    callers,
+                    config.listen,
+                    Some((config.tls_cert, config.tls_key)),
+                )
             }
             ServerRole::Portal => {
                 let config = portal::Config::read(&file)?;
@@ -63,30 +63,33 @@ impl TlsListenerConfig {
                         verifier.issuer.host()
                     }
                 });
-
-                config.tls_cert.zip(config.tls_key).map(|files| Self {
-                    role,
-                    callers: CertificateRequirements::for_public_server(&file, host),
-                    listen: config.listen,
-                    files: files.into(),
-                })
+                let callers = CertificateRequirements::for_public_server(&file, host);
+                (callers, config.listen, config.tls_cert.zip(config.tls_key))
             }
             ServerRole::Console => {
                 let config = login_console::Config::read(&file)?;
-                config.tls_cert.zip(config.tls_key).map(|files| Self {
-                    role,
-                    callers: CertificateRequirements::for_console(&file, Some(config.url.host())),
-                    listen: config.listen,
-                    files: files.into(),
-                })
+                let callers = CertificateRequirements::for_console(&file, Some(config.url.host()));
+                (callers, config.listen, config.tls_cert.zip(config.tls_key))
             }
-            ServerRole::Hsm | ServerRole::Authority | ServerRole::Verifier => None,
-        })
+            ServerRole::Hsm | ServerRole::Authority | ServerRole::Verifier => return Ok(None),
+        };
+        Ok(files.map(|files| Self {
+            role,
+            callers,
+            listen,
+            files: files.into(),
+        }))
     }
 
     /// Like [`Self::read`], but ignores an unreadable file, which the doctor reports.
     pub(crate) fn find(directory: &Path, role: ServerRole) -> Option<Self> {
         Self::read(directory, role).ok().flatten()
+    }
+
+    /// The chain that `role` would serve after its next start, if its files can be read.
+    pub(crate) fn find_chain(directory: &Path, role: ServerRole) -> Option<Arc<CertificateChain>> {
+        let configured = Self::find(directory, role)?.configured_certificate();
+        Some(configured.ok()?.chain)
     }
 
     pub(crate) fn host(&self) -> Option<&str> {
@@ -128,11 +131,12 @@ pub(crate) fn fetch_served_chain(
 ) -> Option<io::Result<CertificateChain>> {
     let mut stream = connect_tcp(address).ok()?;
     let mut handshake = || -> Result<CertificateChain, Box<dyn std::error::Error + Send + Sync>> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let provider = aws_lc_rs::default_provider();
+        let verifier = DeferredChainVerifier(provider.signature_verification_algorithms);
+        let config = ClientConfig::builder_with_provider(provider.into())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(DeferredChainVerifier(provider)))
+            .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
 
         let mut tls = ClientConnection::new(config.into(), host.to_owned().try_into()?)?;
@@ -149,7 +153,7 @@ pub(crate) fn fetch_served_chain(
 /// Checks only that the server has its certificate's key. The caller verifies the chain afterwards, which tells more
 /// than a failed handshake would. Nothing is ever sent on such a connection.
 #[derive(Debug)]
-struct DeferredChainVerifier(Arc<CryptoProvider>);
+struct DeferredChainVerifier(WebPkiSupportedAlgorithms);
 
 impl ServerCertVerifier for DeferredChainVerifier {
     fn verify_server_cert(
@@ -169,12 +173,7 @@ impl ServerCertVerifier for DeferredChainVerifier {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(
-            message,
-            leaf,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls12_signature(message, leaf, signed, &self.0)
     }
 
     fn verify_tls13_signature(
@@ -183,15 +182,10 @@ impl ServerCertVerifier for DeferredChainVerifier {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(
-            message,
-            leaf,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls13_signature(message, leaf, signed, &self.0)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.0.supported_schemes()
     }
 }

@@ -7,6 +7,7 @@ mod self_signed;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::writing::write_public;
 use base::error::refused;
 use base::files::{self, FileVisibility};
 use base::text::MAX_FILE_LEN;
@@ -130,17 +131,16 @@ pub(crate) fn recorded_ca(instance: &Instance) -> Option<PathBuf> {
 
 /// The recorded CA, unless the proxy's certificate has since come from another.
 pub fn proxy_ca(instance: &Instance) -> Option<PathBuf> {
-    let proxy = TlsListenerConfig::find(&instance.config_dir(), ServerRole::Proxy)
-        .and_then(|proxy| proxy.configured_certificate().ok());
+    let chain = TlsListenerConfig::find_chain(&instance.config_dir(), ServerRole::Proxy);
     recorded_ca(instance)
-        .filter(|ca| proxy.is_none_or(|it| is_trusted(&it.chain, Some(ca)).unwrap_or(false)))
+        .filter(|ca| chain.is_none_or(|it| is_trusted(&it, Some(ca)).unwrap_or(false)))
 }
 
 pub(crate) fn record_ca(instance: &Instance, file: &Path) -> Result {
-    let pem = certificates_to_pem(&read_cas(file)?);
-    Ok(files::replace(
-        &instance.etc(CA_FILE),
-        pem.as_bytes(),
-        FileVisibility::Public,
-    )?)
+    write_public(&instance.etc(CA_FILE), read_ca_pem(file)?)
+}
+
+/// The file's certificates, without the text around them.
+pub(crate) fn read_ca_pem(file: &Path) -> Result<String> {
+    Ok(certificates_to_pem(&read_cas(file)?))
 }

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
 use base::error::{refused, usage};
-use base::files::{self, FileVisibility};
+use base::files;
 use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
 use base::{Result, UnixGroup};
@@ -20,6 +20,7 @@ use cli_support::{Instance, parse_unit_safe_path};
 
 use crate::backup::ConfigBackup;
 use crate::steps;
+use crate::writing::write_public;
 
 const GROUP_KEY: &str = "SupplementaryGroups=";
 /// The dash lets the service start before the directory's disk is mounted.
@@ -75,21 +76,18 @@ impl LibraryAccess {
 
     /// Shows this access after the words `why`, with the flags that grant it.
     pub(super) fn describe(&self, why: &str) {
-        let groups = self.groups.iter().map(|it| format!("the Unix group {it}"));
-        let paths = self
-            .writable
-            .iter()
-            .map(|it| format!("write access to {}", it.display()));
-        let list = Vec::from_iter(groups.chain(paths)).join(", and ");
-
-        let groups = self.groups.iter().map(|it| format!("--hsm-group {it}"));
-        let paths = self
-            .writable
-            .iter()
-            .map(|it| format!("--hsm-writable {}", shell_quote(it)));
-        let flags = Vec::from_iter(groups.chain(paths)).join(" ");
-
-        print_diagnostic("", &format!("{why} {list} ({flags})."));
+        let mut list = Vec::new();
+        let mut flags = Vec::new();
+        for group in &self.groups {
+            list.push(format!("the Unix group {group}"));
+            flags.push(format!("--hsm-group {group}"));
+        }
+        for path in &self.writable {
+            list.push(format!("write access to {}", path.display()));
+            flags.push(format!("--hsm-writable {}", shell_quote(path)));
+        }
+        let text = format!("{why} {} ({}).", list.join(", and "), flags.join(" "));
+        print_diagnostic("", &text);
     }
 
     /// Fails unless the operator agrees. `--yes` does not answer for them.
@@ -129,7 +127,7 @@ impl LibraryAccess {
         };
         let file = Self::file(instance);
         fs::create_dir_all(file.with_file_name("")).map_err(create_error(&file))?;
-        files::replace(&file, all.to_drop_in().as_bytes(), FileVisibility::Public)?;
+        write_public(&file, all.to_drop_in())?;
 
         if instance.has_systemd() {
             steps::systemctl(&["daemon-reload"])?;

@@ -16,6 +16,7 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tempfile::TempDir;
 
 use super::denials::{self, Denial};
+use crate::writing::write_private;
 
 /// If this variable is set, `dta hsm` is a probe.
 const PROBE_VARIABLE: &str = "DTA_HSM_PROBE";
@@ -202,11 +203,11 @@ impl<'a> LibraryProbe<'a> {
     }
 
     fn write(&self, name: &str, text: &str) -> Result {
-        self.instance.write_file(
+        write_private(
+            self.instance,
             &self.file(name),
             text.as_bytes(),
-            (SERVICE_USER, None),
-            0o600,
+            SERVICE_USER,
         )
     }
 

@@ -56,14 +56,9 @@ impl ConsoleSetupArgs {
         };
         let Some(listener) = TlsListenerConfig::find(&instance.config_dir(), ServerRole::Console)
         else {
-            return instance
-                .ensure_setting(
-                    "--console-cert",
-                    Some(chain.display()),
-                    ServerRole::Console,
-                    "tls_cert",
-                )
-                .map(|()| false);
+            let given = Some(chain.display());
+            instance.ensure_setting("--console-cert", given, ServerRole::Console, "tls_cert")?;
+            return Ok(false);
         };
 
         let renewal = CertificateRenewal {

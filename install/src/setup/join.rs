@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use base::error::failed;
+use base::error::{conflict, failed, refused};
 use base::text::{MAX_FILE_LEN, ZeroizingText};
-use base::{Error, ExitKind, Result, files};
+use base::{Error, Result, files};
 use cli_support::settings::{self, parse_document, strings_at, values};
 use cli_support::{Instance, ServerRole, VERIFIER_USER};
 use login_server::verifier::{Config, database};
@@ -16,13 +16,12 @@ use super::monitoring::MonitorArgs;
 use super::outbound_proxy;
 use crate::facts;
 use crate::setup_args::SetupArgs;
+use crate::writing::write_public;
 
 pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Result {
     let config = Config::read(&first.join("verifier.toml"))?;
     if config.database.is_none() {
-        return Err(Error::new(
-            ExitKind::Refused,
-            "this login service keeps its data in login.db, which only one machine can use",
+        return Err(refused("this login service keeps its data in login.db, which only one machine can use",
         )
         .remedy_is(
             "migrate the data to PostgreSQL first (docs/reference/login/several-machines.md), and copy the directory again",
@@ -32,37 +31,22 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
     let behind = trusted_proxies(instance, args, first)?;
     let portal = PortalSetup::new(instance, &args.login, &args.listener, config.page(), behind)?;
     let proxy_of_first = outbound_proxy::from_directory(first)?;
-    let mut copies = PeerConfigFiles {
-        instance,
-        first,
-        texts: portal.texts.to_vec(),
-        secrets: Vec::new(),
-        logo: None,
-    };
+    let mut copies = PeerConfigFiles::new(instance, first, portal.texts.to_vec());
     copies.add_verifier_config(&args.listener.monitor)?;
-    let PeerConfigFiles {
-        texts,
-        secrets,
-        logo,
-        ..
-    } = copies;
 
-    let secret_paths = Vec::from_iter(secrets.iter().map(|(name, _)| instance.etc(name)));
-    instance.ensure_same_or_absent(
-        (texts.iter().map(|(path, text)| (path, text.as_bytes()))).chain(
-            secret_paths
-                .iter()
-                .zip(secrets.iter().map(|(_, text)| text.as_bytes())),
-        ),
-    )?;
+    instance
+        .ensure_same_or_absent((copies.texts.iter()).map(|(path, text)| (path, text.as_bytes())))?;
+    for (name, text) in &copies.secrets {
+        instance.ensure_same_or_absent([(&instance.etc(name), text.as_bytes())].into_iter())?;
+    }
 
     create_directories(instance)?;
-    instance.write_missing(&texts)?;
-    for (name, text) in &secrets {
+    instance.write_missing(&copies.texts)?;
+    for (name, text) in &copies.secrets {
         instance.write_secret(name, text.as_bytes(), VERIFIER_USER)?;
     }
-    if let Some((path, bytes)) = logo {
-        files::replace(&path, &bytes, files::FileVisibility::Public)?;
+    if let Some((path, bytes)) = &copies.logo {
+        write_public(path, bytes)?;
     }
 
     // This machine may be in another network than the first, so its shell's proxy takes precedence.
@@ -106,13 +90,7 @@ fn trusted_proxies(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
 
 /// The new keys in `first`, which is a copy of the directory of the machine that has changed them.
 pub(crate) fn read_key_set(instance: &Instance, first: &Path) -> Result<LoginKeySet> {
-    let mut copies = PeerConfigFiles {
-        instance,
-        first,
-        texts: Vec::new(),
-        secrets: Vec::new(),
-        logo: None,
-    };
+    let mut copies = PeerConfigFiles::new(instance, first, Vec::new());
     let mut settings = parse_document(&copies.read(&mut "verifier.toml".into())?.1)?;
 
     let (_, customer) = copies.read(&mut "customer.toml".into())?;
@@ -147,7 +125,17 @@ struct PeerConfigFiles<'a> {
     logo: Option<(PathBuf, Vec<u8>)>,
 }
 
-impl PeerConfigFiles<'_> {
+impl<'a> PeerConfigFiles<'a> {
+    fn new(instance: &'a Instance, first: &'a Path, texts: Vec<(PathBuf, String)>) -> Self {
+        Self {
+            instance,
+            first,
+            texts,
+            secrets: Vec::new(),
+            logo: None,
+        }
+    }
+
     fn add_verifier_config(&mut self, monitor: &MonitorArgs) -> Result {
         let mut file = parse_document(&self.read(&mut "verifier.toml".into())?.1)?;
         let monitoring = monitor.settings(self.instance, ServerRole::Verifier);
@@ -279,9 +267,6 @@ impl PeerConfigFiles<'_> {
 }
 
 fn name_clash_error(name: &str) -> Error {
-    Error::new(
-        ExitKind::Conflict,
-        format!("two different files are called {name}"),
-    )
-    .remedy_is("rename one of them on the other machine, and copy the directory again")
+    conflict(format!("two different files are called {name}"))
+        .remedy_is("rename one of them on the other machine, and copy the directory again")
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::files::{self, DraftFile, FileVisibility, low_level};
+use base::files::{self, DraftFile, low_level};
 use base::text::{MAX_FILE_LEN, ZeroizingText};
 use cli_support::instance_files::create_error;
 use cli_support::terminal_io::print_wrapped;
@@ -16,6 +16,7 @@ use login_server::verifier::{Config, LoadedVerifierConfig};
 use toml_edit::DocumentMut;
 
 use crate::facts;
+use crate::writing::{write_private, write_public};
 
 /// In a login's directory, while a change is not finished: the files of the old keys, one name a line.
 pub(crate) const OLD_KEYS_FILE: &str = "old-keys";
@@ -41,37 +42,20 @@ impl LoginKeySet {
         let file = instance.config_file(ServerRole::Verifier);
         let in_use = Config::read(&file)?.key_files()?;
 
-        let texts = self
-            .texts
-            .iter()
-            .map(|(path, text)| (path.clone(), text.as_bytes()));
-        let secrets = self
-            .secrets
-            .iter()
-            .map(|(name, text)| (instance.etc(name), text.as_bytes()));
-        let wanted = Vec::from_iter(
-            texts
-                .chain(secrets)
-                .filter(|(path, _)| in_use.contains(path)),
+        let secrets = Vec::from_iter(
+            (self.secrets.iter()).map(|(name, text)| (instance.etc(name), text.as_bytes())),
         );
-        instance.ensure_same_or_absent(wanted.iter().map(|(path, content)| (path, *content)))?;
+        let texts = (self.texts.iter()).map(|(path, text)| (path, text.as_bytes()));
+        let wanted = texts.chain(secrets.iter().map(|(path, bytes)| (path, *bytes)));
+        instance.ensure_same_or_absent(wanted.filter(|(path, _)| in_use.contains(path)))?;
 
         for (path, text) in &self.texts {
-            files::replace(path, text.as_bytes(), FileVisibility::Public)?;
+            write_public(path, text)?;
         }
-        for (name, text) in &self.secrets {
-            instance.write_file(
-                &instance.etc(name),
-                text.as_bytes(),
-                (VERIFIER_USER, None),
-                0o600,
-            )?;
+        for (path, secret) in &secrets {
+            write_private(instance, path, secret, VERIFIER_USER)?;
         }
-        files::replace(
-            &instance.etc(NEXT_CUSTOMER),
-            self.customer.as_bytes(),
-            FileVisibility::Public,
-        )?;
+        write_public(&instance.etc(NEXT_CUSTOMER), &self.customer)?;
 
         // A verifier must be able to start with the new file.
         let text = self.applied_to(settings::read(&file)?).to_string();
@@ -114,11 +98,7 @@ pub(crate) fn finalise(instance: &Instance) -> Result {
         for record in ["split", "old"].map(|ending| usual.with_added_extension(ending)) {
             low_level::remove_if_exists(&record).map_err(create_error(&record))?;
         }
-        files::replace(
-            &usual,
-            &files::read(&next, MAX_FILE_LEN)?,
-            FileVisibility::Public,
-        )?;
+        write_public(&usual, files::read(&next, MAX_FILE_LEN)?)?;
         instance.update_settings(
             ServerRole::Verifier,
             &[("customer", Some(CUSTOMER.to_owned()))],
@@ -148,18 +128,13 @@ pub(crate) fn delete_old(instance: &Instance) -> Result {
         }
     }
 
-    let in_use = Vec::from_iter(
-        config
-            .key_files()?
-            .iter()
-            .filter_map(|file| real_path(file)),
-    );
-    let is_old = |file: &PathBuf| real_path(file).is_some_and(|file| !in_use.contains(&file));
-    for file in read_old_key_list(instance)?
-        .iter()
-        .map(|name| instance.etc(name))
-        .filter(is_old)
-    {
+    let key_files = config.key_files()?;
+    let in_use = Vec::from_iter(key_files.iter().filter_map(|file| real_path(file)));
+    for name in read_old_key_list(instance)? {
+        let file = instance.etc(&name);
+        if real_path(&file).is_none_or(|file| in_use.contains(&file)) {
+            continue;
+        }
         if real_path(low_level::parent_directory(&file)) == real_path(&instance.config_dir())
             && !facts::is_symlink(&file)?
         {
@@ -194,12 +169,7 @@ fn list_as_old(instance: &Instance, old: Vec<PathBuf>) -> Result {
     names.sort();
     names.dedup();
 
-    let text = names.join("\n") + "\n";
-    Ok(files::replace(
-        &instance.etc(OLD_KEYS_FILE),
-        text.as_bytes(),
-        FileVisibility::Public,
-    )?)
+    write_public(&instance.etc(OLD_KEYS_FILE), names.join("\n") + "\n")
 }
 
 fn read_old_key_list(instance: &Instance) -> Result<Vec<String>> {

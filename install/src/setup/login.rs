@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::error::{failed, usage};
+use base::error::{conflict, failed, usage};
 use base::text::ZeroizingText;
-use base::{Error, ExitKind, Result, files};
+use base::{Result, files};
 use cli_support::instance_files::create_error;
 use cli_support::{Instance, InstanceKind, ServerRole, VERIFIER_USER};
 use client::{Client, DtaSelection, KeySelection};
@@ -62,13 +62,8 @@ pub(crate) fn set_up(
         allows_single_dta,
     } = *login;
 
-    let portal = PortalSetup::new(
-        instance,
-        args,
-        listener,
-        issuer,
-        TrustedProxies::named_by(args),
-    )?;
+    let behind = TrustedProxies::named_by(args);
+    let portal = PortalSetup::new(instance, args, listener, issuer, behind)?;
     let ca_file = listener.certificate.ca_file.as_deref();
     if let (Some(_), Some(given)) = (console, &portal.supplied_certificate) {
         ensure_portal_trusted(given, ca_file)?;
@@ -83,13 +78,9 @@ pub(crate) fn set_up(
         .map_err(failed)?;
 
     let mut texts = customer_files(instance, customer)?;
-    let (file, keys) = verifier_config(instance, args, issuer, &listener.monitor);
-    texts.push((
-        file,
-        keys + &console
-            .map(ConsoleSetup::verifier_tables)
-            .unwrap_or_default(),
-    ));
+    let (file, mut text) = verifier_config(instance, args, issuer, &listener.monitor);
+    text.extend(console.map(ConsoleSetup::verifier_tables));
+    texts.push((file, text));
     texts.extend(portal.texts.iter().cloned());
     if let Some(ca) = &args.database_ca_file {
         let text = files::read_text(ca, base::text::MAX_FILE_LEN)?;
@@ -109,8 +100,7 @@ pub(crate) fn set_up(
         if database::has_a_login(&PostgresConfig::new(url, password, ca))?
             && !instance.has_role(ServerRole::Verifier)
         {
-            return Err(Error::new(
-                ExitKind::Conflict,
+            return Err(conflict(
                 "this database already belongs to a login service",
             )
             .remedy_is(
@@ -236,24 +226,15 @@ fn verifier_config(
     ]);
     keys.extend(monitor.settings(instance, ServerRole::Verifier));
 
-    let database = [
-        ("database.url", args.database.as_deref()),
-        (
-            "database.password_file",
-            args.database_password_file
-                .as_ref()
-                .map(|_| DATABASE_PASSWORD),
-        ),
-        (
-            "database.ca_file",
-            args.database_ca_file.as_ref().map(|_| DATABASE_CA),
-        ),
-    ];
-    keys.extend(
-        database
-            .into_iter()
-            .filter_map(|(key, text)| Some((key, text?.into()))),
-    );
+    if let Some(url) = &args.database {
+        keys.push(("database.url", url.as_str().into()));
+    }
+    if args.database_password_file.is_some() {
+        keys.push(("database.password_file", DATABASE_PASSWORD.into()));
+    }
+    if args.database_ca_file.is_some() {
+        keys.push(("database.ca_file", DATABASE_CA.into()));
+    }
 
     instance.render_config(ServerRole::Verifier, &keys)
 }
@@ -313,20 +294,12 @@ impl PortalSetup {
         };
 
         let url = issuer.url();
-        let listen = listener.listen_address(
-            instance,
-            ServerRole::Portal,
-            &format!(
-                "{}:{}",
-                url.host_str().unwrap_or_default(),
-                url.port_or_known_default().unwrap_or_default()
-            ),
-        )?;
+        let host = url.host_str().unwrap_or_default();
+        let port = url.port_or_known_default().unwrap_or_default();
+        let listen =
+            listener.listen_address(instance, ServerRole::Portal, &format!("{host}:{port}"))?;
         if !has_tls && !listen.ip().is_loopback() {
-            return Err(Error::new(
-                ExitKind::Usage,
-                "without TLS, --listen must be a loopback address",
-            ));
+            return Err(usage("without TLS, --listen must be a loopback address"));
         }
 
         let mut keys = vec![
@@ -365,15 +338,11 @@ impl PortalSetup {
     }
 
     pub(super) fn install_certificate(&self, instance: &Instance, listener: &ListenArgs) -> Result {
-        let deliver = |host: &String| {
-            listener.install_certificate(
-                instance,
-                self.supplied_certificate.as_ref(),
-                ServerRole::Portal,
-                host,
-            )
+        let Some(host) = &self.host else {
+            return Ok(());
         };
-        self.host.as_ref().map_or(Ok(()), deliver)
+        let given = self.supplied_certificate.as_ref();
+        listener.install_certificate(instance, given, ServerRole::Portal, host)
     }
 }
 

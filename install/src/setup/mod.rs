@@ -19,26 +19,24 @@ use cli_support::instance_files::create_error;
 use cli_support::{Instance, InstanceKind, ServerRole};
 use zeroize::Zeroizing;
 
-use self::login::LoginSetup;
+use self::login::{LoginSetup, path_value};
 use self::monitoring::MonitorArgs;
 use super::certificate::ServiceFile;
 use super::remove::leftovers::{self, SetupCommand};
 use super::setup_args::{DtaSetupArgs, DtaSetupInputs, ListenArgs, SetupArgs};
 use super::{doctor, facts};
+use crate::writing::write_private;
 
 pub fn setup(args: SetupArgs) -> Result {
-    let instance = |kind: InstanceKind| -> Result<Instance> {
-        let instance = Instance::new(&args.name, &args.place.root, kind.users())?;
-        let command = match kind {
-            InstanceKind::Dta => SetupCommand::PlainDta,
-            InstanceKind::Login => SetupCommand::Login,
-        };
-        leftovers::ensure_none(&instance, command)?;
-        Ok(instance)
+    let (kind, command) = match args.join.is_some() || args.issuer.is_some() {
+        true => (InstanceKind::Login, SetupCommand::Login),
+        false => (InstanceKind::Dta, SetupCommand::PlainDta),
     };
+    let instance = Instance::new(&args.name, &args.place.root, kind.users())?;
+    leftovers::ensure_none(&instance, command)?;
 
     match (&args.join, args.issuer.as_ref().zip(args.customer.as_ref())) {
-        (Some(first), _) => join::join(&instance(InstanceKind::Login)?, &args, first)?,
+        (Some(first), _) => join::join(&instance, &args, first)?,
         (None, Some((issuer, customer))) => {
             let login = LoginSetup {
                 issuer,
@@ -46,17 +44,12 @@ pub fn setup(args: SetupArgs) -> Result {
                 console: None,
                 allows_single_dta: args.single_dta,
             };
-            login::set_up(
-                &instance(InstanceKind::Login)?,
-                &args.login,
-                &args.listener,
-                &login,
-            )?;
+            login::set_up(&instance, &args.login, &args.listener, &login)?;
         }
-        (None, None) => set_up_dta(&instance(InstanceKind::Dta)?, &args.dta, &args.listener)?,
+        (None, None) => set_up_dta(&instance, &args.dta, &args.listener)?,
     }
 
-    doctor::report([doctor::examine(&Instance::at(&args.name, &args.place.root))])
+    doctor::report([doctor::examine(&instance)])
 }
 
 pub(crate) fn set_up_dta(
@@ -89,7 +82,7 @@ pub(crate) fn set_up_dta(
     match &inputs.pin {
         // Root loads the module as this file's owner, so a ceremony meets what the service will meet.
         Some(pin) if !facts::exists(&pin_file)? => {
-            instance.write_file(&pin_file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?
+            write_private(instance, &pin_file, pin.as_bytes(), SERVICE_USER)?
         }
         Some(_) => {}
         None => create_software_token(instance)?,
@@ -128,8 +121,7 @@ fn config_files(
     anchor: &Path,
     monitor_args: &MonitorArgs,
 ) -> Vec<(PathBuf, String)> {
-    let path = |path: &Path| toml::Value::from(path.display().to_string());
-    let socket = |name: &str| path(&instance.socket_dir(InstanceKind::Dta).join(name));
+    let socket = |name: &str| path_value(&instance.socket_dir(InstanceKind::Dta).join(name));
     let users = |name: &str| toml::Value::from(Vec::from_iter(instance.is_system.then_some(name)));
     let monitor = format!("127.0.0.1:{}", instance.monitor_port());
     let public = || ("public_authority", inputs.public_authority.as_str().into());
@@ -138,8 +130,8 @@ fn config_files(
     let mut proxy = vec![
         ("listen", inputs.listen.to_string().into()),
         public(),
-        ("tls_cert", path(&chain)),
-        ("tls_key", path(&key)),
+        ("tls_cert", path_value(&chain)),
+        ("tls_key", path_value(&key)),
         ("authority_socket", socket("authority.sock")),
     ];
     proxy.extend(monitor_args.settings(instance, ServerRole::Proxy));
@@ -148,7 +140,7 @@ fn config_files(
         instance.render_config(
             ServerRole::Hsm,
             &[
-                ("module", path(&inputs.module)),
+                ("module", path_value(&inputs.module)),
                 ("token_label", inputs.token_label.as_str().into()),
                 ("pin_file", "$CREDENTIALS_DIRECTORY/pin".into()),
                 ("socket", socket("hsm.sock")),
@@ -160,9 +152,9 @@ fn config_files(
             &[
                 (
                     "state_dir",
-                    path(&instance.default_state_dir(InstanceKind::Dta)),
+                    path_value(&instance.default_state_dir(InstanceKind::Dta)),
                 ),
-                ("anchor_dir", path(anchor)),
+                ("anchor_dir", path_value(anchor)),
                 ("hsm_socket", socket("hsm.sock")),
                 ("operator_socket", socket("operator.sock")),
                 ("proxy_socket", socket("authority.sock")),

@@ -12,6 +12,7 @@ use client::outbound::{OutboundProxy, PASSWORD_FILE, SETTINGS_FILE, read_passwor
 use login::settings::Origin;
 
 use crate::facts;
+use crate::writing::write_private;
 
 /// The shell's proxy, if it carries the calls to one of these D-TAs. A proxy that root uses only for other hosts is
 /// ignored.
@@ -57,12 +58,8 @@ pub(super) fn write_settings(
     if let Some(password) = &proxy.password {
         let colon = if password.contains(':') { "" } else { ":" };
         let line = ZeroizingText::new([password.as_str(), colon, "\n"].concat());
-        instance.write_file(
-            &instance.etc(PASSWORD_FILE),
-            line.as_bytes(),
-            (VERIFIER_USER, None),
-            0o600,
-        )?;
+        let path = instance.etc(PASSWORD_FILE);
+        write_private(instance, &path, line.as_bytes(), VERIFIER_USER)?;
     }
     instance.write_missing(&[(file, text)])?;
 
