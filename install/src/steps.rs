@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use base::error::{conflict, failed, refused};
@@ -17,7 +17,7 @@ use login_server::verifier::operator::LoginOperatorRequest;
 use operator_protocol::armour::MAX_ARMOUR_LEN;
 use tempfile::NamedTempFile;
 
-use crate::doctor::{self, DoctorFinding, FindingLevel, GuidedResponse};
+use crate::doctor::{self, DoctorFinding, DoctorTopic, FindingLevel};
 use crate::facts;
 
 /// Where systemd does not run the services, this variable may say how they are started.
@@ -107,23 +107,21 @@ impl DtaSubprocess {
             self.0.arg("--non-interactive");
         }
         let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
-        stdout_if_succeeded(ran.output().map_err(failed)?)
-    }
-}
+        let ran = ran.output().map_err(failed)?;
 
-/// A step that has failed passes its exit code on.
-fn stdout_if_succeeded(ran: Output) -> Result<Vec<u8>> {
-    let exit = match ran.status.code() {
-        Some(0) => return Ok(ran.stdout),
-        Some(2) => ExitKind::Usage,
-        Some(3) => ExitKind::Sealed,
-        Some(4) => ExitKind::Refused,
-        Some(5) => ExitKind::Hsm,
-        Some(6) => ExitKind::Conflict,
-        Some(7) => ExitKind::AuditBlocked,
-        _ => ExitKind::Failed,
-    };
-    Err(step_failed(exit))
+        // A step that has failed passes its exit code on.
+        let exit = match ran.status.code() {
+            Some(0) => return Ok(ran.stdout),
+            Some(2) => ExitKind::Usage,
+            Some(3) => ExitKind::Sealed,
+            Some(4) => ExitKind::Refused,
+            Some(5) => ExitKind::Hsm,
+            Some(6) => ExitKind::Conflict,
+            Some(7) => ExitKind::AuditBlocked,
+            _ => ExitKind::Failed,
+        };
+        Err(step_failed(exit))
+    }
 }
 
 fn step_failed(exit: ExitKind) -> Error {
@@ -177,29 +175,22 @@ pub(crate) fn read_armoured<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Re
 
 /// Shows the doctor's findings of these levels, and fails if a check has failed.
 pub(crate) fn run_doctor(instance: &Instance, levels: &[FindingLevel]) -> Result {
-    let mut findings = doctor::examine(instance);
-    findings.retain(|finding| finding.topic.guided_response() != GuidedResponse::Omit);
-    for finding in &mut findings {
-        if finding.level == FindingLevel::Fail
-            && finding.topic.guided_response() == GuidedResponse::Warn
-        {
-            finding.level = FindingLevel::Warn;
+    let mut outcome = Ok(());
+    for finding in doctor::examine(instance) {
+        let (level, label) = match finding.level {
+            // The command's last screen lists what to keep.
+            _ if finding.topic == DoctorTopic::Kept => continue,
+            FindingLevel::Fail if !finding.topic.may_fail_in_guided_command() => {
+                outcome = Err(step_failed(ExitKind::Failed));
+                (FindingLevel::Fail, "error: ")
+            }
+            level => (level.min(FindingLevel::Warn), "warning: "),
+        };
+        if levels.contains(&level) {
+            print_finding(&finding, label, "  try: ");
         }
     }
-
-    for finding in findings.iter().filter(|it| levels.contains(&it.level)) {
-        let label = if finding.level == FindingLevel::Fail {
-            "error: "
-        } else {
-            "warning: "
-        };
-        print_finding(finding, label, "  try: ");
-    }
-
-    if findings.iter().any(|it| it.level == FindingLevel::Fail) {
-        return Err(step_failed(ExitKind::Failed));
-    }
-    Ok(())
+    outcome
 }
 
 pub(crate) fn print_remaining_steps(instance: &Instance) {

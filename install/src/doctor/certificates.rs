@@ -1,5 +1,6 @@
 //! The checks of certificates: those in the files, and those that the services present in a handshake.
 
+use std::io;
 use std::net::ToSocketAddrs;
 
 use base::Result;
@@ -42,17 +43,12 @@ impl InstanceChecker<'_> {
         self.check_address_family(&listener);
 
         let configured = self.ok_or_record(TOPIC, listener.configured_certificate());
-        let served = listener.served_certificate().and_then(|served| {
-            let record_failure = |error| {
-                let what = format!("a handshake with the {role} fails: {error}");
-                self.record(
-                    self.outage_level,
-                    TOPIC,
-                    what,
-                    format!("read the log of `dta {role}`"),
-                );
-            };
-            served.map_err(record_failure).ok()
+        let served = listener.served_certificate().transpose();
+        let served = served.unwrap_or_else(|error| {
+            let what = format!("a handshake with the {role} fails: {error}");
+            let remedy = format!("read the log of `dta {role}`");
+            self.record(self.outage_level, TOPIC, what, remedy);
+            None
         });
 
         let name = match role {
@@ -79,7 +75,7 @@ impl InstanceChecker<'_> {
             };
             let what =
                 format!("the {role} still serves an old certificate, with {left} left: {why}");
-            self.record(FindingLevel::Warn, TOPIC, what, remedy);
+            self.warn(TOPIC, what, remedy);
         }
 
         self.check_trust(&configured, name, &listener, is_served);
@@ -97,46 +93,28 @@ impl InstanceChecker<'_> {
                 .find_map(|it| fetch_served_chain(it, &name))
         };
 
-        match with_timeout(handshake).flatten() {
-            Some(Ok(chain)) => {
-                let served = ConfiguredCertificate::for_server(chain, Some(&host), &[]);
-                if let Some(concern) = served.warning() {
-                    let what = format!("the certificate at {} {concern}", origin.as_str());
-                    return self.record(
-                        FindingLevel::Warn,
-                        TOPIC,
-                        what,
-                        "renew it at your reverse proxy",
-                    );
-                }
+        let origin = origin.as_str();
+        let unreachable = || Err(io::Error::other("it is unreachable from this machine"));
+        let served = match with_timeout(handshake)
+            .flatten()
+            .unwrap_or_else(unreachable)
+        {
+            Ok(chain) => ConfiguredCertificate::for_server(chain, Some(&host), &[]),
+            Err(why) => {
+                let what = format!("the certificate at {origin} is not checked: {why}");
+                return self.suggest(TOPIC, what, "monitor the certificate from another machine");
+            }
+        };
 
-                self.record_ok(
-                    TOPIC,
-                    format!(
-                        "{} serves a certificate with {} left",
-                        origin.as_str(),
-                        served.time_left()
-                    ),
-                );
-            }
-            failure => {
-                let why = failure
-                    .and_then(Result::err)
-                    .map_or("it is unreachable from this machine".to_owned(), |it| {
-                        it.to_string()
-                    });
-                let what = format!(
-                    "the certificate at {} is not checked: {why}",
-                    origin.as_str()
-                );
-                self.record(
-                    FindingLevel::Next,
-                    TOPIC,
-                    what,
-                    "monitor the certificate from another machine",
-                );
-            }
+        if let Some(concern) = served.warning() {
+            let what = format!("the certificate at {origin} {concern}");
+            return self.warn(TOPIC, what, "renew it at your reverse proxy");
         }
+        let left = served.time_left();
+        self.record_ok(
+            TOPIC,
+            format!("{origin} serves a certificate with {left} left"),
+        );
     }
 
     fn check_trust(
@@ -148,14 +126,14 @@ impl InstanceChecker<'_> {
     ) {
         if let Some(fault) = certificate.fault_for_apple() {
             let what = format!("{name} {fault}, so Apple's devices refuse it");
-            self.record(FindingLevel::Warn, TOPIC, what, RENEW_REMEDY);
+            self.warn(TOPIC, what, RENEW_REMEDY);
         }
         if !self.check_validity(certificate, name, RENEW_REMEDY) {
             return;
         }
         if let Err(error) = listener.callers.cas() {
             let remedy = "put the certificate of the CA that callers trust into that file";
-            return self.record(FindingLevel::Warn, TOPIC, error_chain(&error), remedy);
+            return self.warn(TOPIC, error_chain(&error), remedy);
         }
 
         let chain = &certificate.chain;
@@ -172,7 +150,7 @@ impl InstanceChecker<'_> {
                     file.display()
                 );
                 let remedy = "run `dta certificate install` with the whole chain. If callers trust another CA now, add --ca-file and --force";
-                return self.record(FindingLevel::Warn, TOPIC, what, remedy);
+                return self.warn(TOPIC, what, remedy);
             }
             ChainTrust::Public => "it is from a public CA".to_owned(),
             // A console often has the portal's CA.
@@ -183,12 +161,7 @@ impl InstanceChecker<'_> {
                 let what = format!(
                     "{name} is missing the certificate of its issuer {anchor}, so only callers who trust that CA directly accept it"
                 );
-                return self.record(
-                    FindingLevel::Warn,
-                    TOPIC,
-                    what,
-                    "append the certificates of its CA to the file",
-                );
+                return self.warn(TOPIC, what, "append the certificates of its CA to the file");
             }
             _ => format!("callers must trust {anchor}"),
         };
@@ -211,8 +184,7 @@ impl InstanceChecker<'_> {
         remedy: &str,
     ) -> bool {
         if let Some(surplus) = certificate.unused_certificates_warning() {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 TOPIC,
                 format!("{name} {surplus}"),
                 "put the right chain into the file",

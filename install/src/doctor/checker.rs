@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base::Result;
 use base::error::error_chain;
+use base::{Error, Result};
 use cli_support::{Instance, ServerRole};
+use server_support::config::load;
 
 use super::{DoctorFinding, DoctorTopic, FindingLevel};
 
@@ -22,12 +23,14 @@ pub(super) fn check_instance(
     instance: &Instance,
     outage_level: FindingLevel,
 ) -> Vec<DoctorFinding> {
-    InstanceChecker::collect_findings(
-        Some(instance),
-        instance.name.clone(),
-        instance.config_dir(),
+    let checker = InstanceChecker {
+        installed: Some(instance),
+        name: instance.name.clone(),
+        directory: instance.config_dir(),
         outage_level,
-    )
+        findings: Vec::new(),
+    };
+    checker.run()
 }
 
 /// Runs the checks of one directory of configuration files, and collects their findings.
@@ -42,39 +45,23 @@ pub(super) struct InstanceChecker<'a> {
 }
 
 impl InstanceChecker<'_> {
-    pub(super) fn collect_findings(
-        installed: Option<&Instance>,
-        name: String,
-        directory: PathBuf,
-        outage_level: FindingLevel,
-    ) -> Vec<DoctorFinding> {
-        let mut checker = InstanceChecker {
-            installed,
-            name,
-            directory,
-            outage_level,
-            findings: Vec::new(),
-        };
-        checker.run();
-        checker.findings
-    }
-
-    fn run(&mut self) {
-        let dta = self.read_dta_configs();
+    pub(super) fn run(mut self) -> Vec<DoctorFinding> {
+        let hsm = self.read_config(ServerRole::Hsm, hsm::Config::read);
+        let authority = self.read_config(ServerRole::Authority, load::<authority::Config>);
+        let proxy = self.read_config(ServerRole::Proxy, proxy::Config::read);
         self.check_login_service();
 
         if self.findings.is_empty() {
-            return self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::Configuration,
                 "no configuration files here",
                 "name the directory that holds authority.toml",
             );
+            return self.findings;
         }
 
         if self.is_being_restored() {
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::Restore,
                 "a restore is unfinished",
                 "run the same `dta restore` again",
@@ -84,14 +71,15 @@ impl InstanceChecker<'_> {
         self.check_failed_units();
         self.check_outbound_proxy();
         self.check_clock();
-        self.check_dta(dta);
+        self.check_dta(hsm, authority, proxy);
+        self.findings
     }
 
     /// Reads and checks a role's configuration, if it exists. A host need not have all three roles.
-    pub(super) fn read_config<T>(
+    pub(super) fn read_config<T, E: Into<Error>>(
         &mut self,
         role: ServerRole,
-        read: impl FnOnce(&Path) -> Result<T>,
+        read: impl FnOnce(&Path) -> Result<T, E>,
     ) -> Option<T> {
         let path = Some(self.directory.join(role.config_file_name()))
             .filter(|path| self.has_file(path))?;
@@ -107,8 +95,7 @@ impl InstanceChecker<'_> {
 
     /// A file that cannot be looked for is a failed check, and counts as absent for the checks that depend on it.
     pub(super) fn has_file(&mut self, path: &Path) -> bool {
-        let found = base::files::exists(path).map_err(base::Error::from);
-        self.ok_or_record(DoctorTopic::Permissions, found) == Some(true)
+        self.ok_or_record(DoctorTopic::Permissions, base::files::exists(path)) == Some(true)
     }
 
     /// What a suggested command needs in order to mean this instance. A service's own remedies lack it, because a
@@ -124,23 +111,46 @@ impl InstanceChecker<'_> {
         matches!(unfinished, Some(Some(crate::intent::Intent::Restore(_))))
     }
 
-    pub(super) fn ok_or_record<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {
+    pub(super) fn ok_or_record<T>(
+        &mut self,
+        topic: DoctorTopic,
+        outcome: Result<T, impl Into<Error>>,
+    ) -> Option<T> {
         outcome
-            .inspect_err(|error| {
-                self.record(
-                    FindingLevel::Fail,
-                    topic,
-                    error_chain(&error),
-                    error
-                        .remedy()
-                        .unwrap_or("see docs/reference/operations/troubleshooting.md"),
-                )
-            })
+            .map_err(|error| self.record_error(topic, &error.into()))
             .ok()
+    }
+
+    pub(super) fn record_error(&mut self, topic: DoctorTopic, error: &Error) {
+        let usual = "see docs/reference/operations/troubleshooting.md";
+        self.fail(topic, error_chain(error), error.remedy().unwrap_or(usual));
+    }
+
+    /// Records two settings that must have the same value, and do not.
+    pub(super) fn record_mismatch(&mut self, one: &str, other: &str) {
+        let what = format!("{one} does not match {other}");
+        self.fail(
+            DoctorTopic::Configuration,
+            what,
+            "set both to the same value",
+        );
     }
 
     pub(super) fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {
         self.record(FindingLevel::Ok, topic, what, "");
+    }
+
+    /// Records a step of the installation that is still to come.
+    pub(super) fn suggest(&mut self, topic: DoctorTopic, what: impl ToString, how: impl ToString) {
+        self.record(FindingLevel::Next, topic, what, how);
+    }
+
+    pub(super) fn warn(&mut self, topic: DoctorTopic, what: impl ToString, remedy: impl ToString) {
+        self.record(FindingLevel::Warn, topic, what, remedy);
+    }
+
+    pub(super) fn fail(&mut self, topic: DoctorTopic, what: impl ToString, remedy: impl ToString) {
+        self.record(FindingLevel::Fail, topic, what, remedy);
     }
 
     pub(super) fn record(

@@ -27,22 +27,22 @@ pub struct DoctorArgs {
 }
 
 pub fn doctor(args: &DoctorArgs) -> Result {
-    match &args.config_dir {
-        Some(directory) => {
-            let name = directory.display().to_string();
-            report([InstanceChecker::collect_findings(
-                None,
-                name,
-                directory.clone(),
-                FindingLevel::Fail,
-            )])
-        }
-        None => report(
-            select_instances(&args.instance)?
-                .iter()
-                .map(|instance| check_instance(instance, FindingLevel::Fail)),
-        ),
+    if let Some(directory) = &args.config_dir {
+        let checker = InstanceChecker {
+            installed: None,
+            name: directory.display().to_string(),
+            directory: directory.clone(),
+            outage_level: FindingLevel::Fail,
+            findings: Vec::new(),
+        };
+        return report([checker.run()]);
     }
+    let instances = select_instances(&args.instance)?;
+    report(
+        instances
+            .iter()
+            .map(|it| check_instance(it, FindingLevel::Fail)),
+    )
 }
 
 /// Prints the findings of each instance, and fails if a check has failed.

@@ -1,6 +1,6 @@
 //! The `dta doctor` checks for a D-TA.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
 use cli_support::operator_client::{OperatorSocketArgs, manifest_chain};
@@ -8,42 +8,20 @@ use cli_support::settings::is_same_socket;
 use cli_support::{InstanceKind, ServerRole};
 use operator_protocol::operator::StatusReport;
 use rustix::process::Resource;
-use server_support::config::load;
 
 use super::files::FREE_SPACE_REMEDY;
 use super::{DoctorTopic, FindingLevel, InstanceChecker, dta_health, hsms, outages, with_timeout};
 
 const ARCHIVE_REMEDY: &str = "free space there; `dta audit archive --out DIR --remove` moves old log shards to DIR, on another disk";
 
-/// The configuration of each role that this machine has, if it is valid.
-pub(super) struct DtaConfigs {
-    hsm: Option<hsm::Config>,
-    authority: Option<authority::Config>,
-    proxy: Option<proxy::Config>,
-}
-
 impl InstanceChecker<'_> {
-    pub(super) fn read_dta_configs(&mut self) -> DtaConfigs {
-        let hsm = self.read_config(ServerRole::Hsm, |path| {
-            hsm::Config::read(path).map_err(base::Error::from)
-        });
-        let authority = self.read_config(ServerRole::Authority, |path| {
-            Ok(load::<authority::Config>(path)?)
-        });
-        let proxy = self.read_config(ServerRole::Proxy, proxy::Config::read);
-        DtaConfigs {
-            hsm,
-            authority,
-            proxy,
-        }
-    }
-
-    pub(super) fn check_dta(&mut self, configs: DtaConfigs) {
-        let DtaConfigs {
-            hsm,
-            authority,
-            proxy,
-        } = configs;
+    /// Takes the configuration of each role that this machine has, if it is valid.
+    pub(super) fn check_dta(
+        &mut self,
+        hsm: Option<hsm::Config>,
+        authority: Option<authority::Config>,
+        proxy: Option<proxy::Config>,
+    ) {
         let hsm = hsm.filter(|_| !self.uses_another_hsm_config());
 
         if let Some(authority) = &authority {
@@ -75,62 +53,44 @@ impl InstanceChecker<'_> {
         authority: &authority::Config,
         proxy: Option<&proxy::Config>,
     ) {
-        let differ = |one: &Path, other: &Path| !is_same_socket(one, other);
-
-        let mut sockets = authority
-            .other_hsm_sockets
-            .iter()
-            .chain([&authority.hsm_socket]);
-        let local = proxy.and_then(|proxy| proxy.authority_socket.as_ref());
-        for (differs, theirs, ours) in [
-            (
-                hsm.is_some_and(|hsm| sockets.all(|socket| differ(socket, &hsm.socket))),
-                "`socket` in hsm.toml",
-                "hsm_socket",
-            ),
-            (
-                local.is_some_and(|socket| differ(socket, &authority.proxy_socket)),
-                "`authority_socket` in proxy.toml",
-                "proxy_socket",
-            ),
-            (
-                proxy.is_some_and(|proxy| proxy.public_authority != authority.public_authority),
-                "`public_authority` in proxy.toml",
-                "public_authority",
-            ),
-        ] {
-            if differs {
-                self.record(
-                    FindingLevel::Fail,
-                    DoctorTopic::Configuration,
-                    format!("{theirs} does not match `{ours}` in authority.toml"),
-                    "set both to the same value",
-                );
+        if let Some(hsm) = hsm {
+            let mut sockets = authority
+                .other_hsm_sockets
+                .iter()
+                .chain([&authority.hsm_socket]);
+            if !sockets.any(|socket| is_same_socket(socket, &hsm.socket)) {
+                self.record_mismatch("`socket` in hsm.toml", "`hsm_socket` in authority.toml");
             }
+            let key = "`allow_users` in hsm.toml";
+            self.check_admitted(ServerRole::Authority, &hsm.allow_users, key);
         }
 
-        for (role, allowed, key) in [
-            (
-                ServerRole::Authority,
-                hsm.map(|hsm| &hsm.allow_users),
-                "`allow_users` in hsm.toml",
-            ),
-            (
-                ServerRole::Proxy,
-                local.map(|_| &authority.proxy_users),
-                "`proxy_users` in authority.toml",
-            ),
-        ] {
-            if let (Some(user), Some(allowed)) = (self.user(role), allowed)
-                && allowed.iter().all(|one| one.uid != user.uid)
-            {
-                self.record(
-                    FindingLevel::Fail,
-                    DoctorTopic::Permissions,
-                    format!("{key} does not include {}", user.name),
-                    "add that user",
+        let Some(proxy) = proxy else { return };
+        if let Some(socket) = &proxy.authority_socket {
+            if !is_same_socket(socket, &authority.proxy_socket) {
+                self.record_mismatch(
+                    "`authority_socket` in proxy.toml",
+                    "`proxy_socket` in authority.toml",
                 );
             }
+            let key = "`proxy_users` in authority.toml";
+            self.check_admitted(ServerRole::Proxy, &authority.proxy_users, key);
+        }
+        if proxy.public_authority != authority.public_authority {
+            self.record_mismatch(
+                "`public_authority` in proxy.toml",
+                "`public_authority` in authority.toml",
+            );
+        }
+    }
+
+    /// Checks the files of one end of the link between a proxy and its authority.
+    fn check_link_files(&mut self, role: ServerRole, [cert, key, ca]: [&Option<PathBuf>; 3]) {
+        if let Some(key) = key {
+            self.check_secret_file(key, FindingLevel::Warn);
+        }
+        for path in [cert, key, ca].into_iter().flatten() {
+            self.check_readable(role, path);
         }
     }
 
@@ -142,16 +102,8 @@ impl InstanceChecker<'_> {
             &proxy.authority_cert,
             &proxy.authority_key,
             &proxy.authority_ca,
-        ]
-        .into_iter()
-        .flatten();
-        proxy
-            .authority_key
-            .iter()
-            .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
-        for path in link {
-            self.check_readable(ServerRole::Proxy, path);
-        }
+        ];
+        self.check_link_files(ServerRole::Proxy, link);
 
         self.check_limit(
             ServerRole::Proxy,
@@ -164,20 +116,12 @@ impl InstanceChecker<'_> {
 
     fn check_authority(&mut self, config: &authority::Config, proxy: Option<&proxy::Config>) {
         self.check_link_certificates(authority::certificates(config));
-        config
-            .proxy_tls_key
-            .iter()
-            .for_each(|key| self.check_secret_file(key, FindingLevel::Warn));
-        for path in [
+        let link = [
             &config.proxy_tls_cert,
             &config.proxy_tls_key,
             &config.proxy_ca,
-        ]
-        .into_iter()
-        .flatten()
-        {
-            self.check_readable(ServerRole::Authority, path);
-        }
+        ];
+        self.check_link_files(ServerRole::Authority, link);
 
         self.check_limit(
             ServerRole::Authority,
@@ -214,8 +158,7 @@ impl InstanceChecker<'_> {
                 true => "put the volume `anchor` on another disk",
                 false => "mount another disk there",
             };
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Disk,
                 "`anchor_dir` and `state_dir` share a disk",
                 format!("{step}, so that one snapshot cannot roll back both"),
@@ -242,7 +185,7 @@ impl InstanceChecker<'_> {
                 self.check_monitoring(config.monitor_listen.map(|address| address.get()), proxy);
             }
             Err(error) if self.has_file(&config.operator_socket) => {
-                drop(self.ok_or_record::<StatusReport>(DoctorTopic::Service, Err(error)))
+                self.record_error(DoctorTopic::Service, &error)
             }
             Err(_) if self.is_being_restored() => {}
             Err(_) => self.check_stopped_authority(config),
@@ -254,31 +197,21 @@ impl InstanceChecker<'_> {
             return;
         }
 
-        let name = self.name.clone();
         let database = config.state_dir.join("state.db");
         if matches!(with_timeout(move || database.try_exists()), Some(Ok(false))) {
             let remedy = match self.instance() {
-                Some(instance) => format!("dta init {name}{}", instance.root_flag()),
+                Some(instance) => format!("dta init {}{}", self.name, instance.root_flag()),
                 None => "follow docs/guide/dta/install.md".to_owned(),
             };
-            return self.record(
-                FindingLevel::Next,
+            return self.suggest(
                 DoctorTopic::Ceremony,
                 "the D-TA is not initialised yet",
                 remedy,
             );
         }
 
-        let start = match self.user(ServerRole::Authority) {
-            Some(_) => format!("systemctl enable --now dta@{name}.target"),
-            None => self.manual_start_hint("hsm, authority and proxy"),
-        };
-        self.record(
-            self.level_when_down(outages::was_unlocked(config)),
-            DoctorTopic::Service,
-            "the authority is not running; backups are checked later",
-            start,
-        );
+        let what = "the authority is not running; backups are checked later";
+        self.record_stopped(InstanceKind::Dta, what, outages::was_unlocked(config));
     }
 
     fn check_running_authority(&mut self, config: &authority::Config, status: &StatusReport) {
@@ -312,8 +245,7 @@ impl InstanceChecker<'_> {
             );
         }
 
-        self.record(
-            FindingLevel::Warn,
+        self.warn(
             DoctorTopic::Program,
             "the running authority differs from the installed program",
             "restart the authority when enough holders are available to unlock it (docs/guide/operations/upgrade.md)",
@@ -330,8 +262,7 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Backup,
                 format!("the last backup is {hours} h old"),
             ),
-            _ => self.record(
-                FindingLevel::Warn,
+            _ => self.warn(
                 DoctorTopic::Backup,
                 "no backup was created in the last two days",
                 format!(

@@ -29,14 +29,12 @@ impl InstanceChecker<'_> {
         let user = self.user(role);
         let directory = path.to_owned();
         let probe = move || {
-            (
-                fs::read_dir(&directory).map(Iterator::count),
-                free_bytes(&directory),
-            )
+            // Only whether this read returns matters.
+            let _ = fs::read_dir(&directory).map(Iterator::count);
+            free_bytes(&directory)
         };
-        let Some((_, free)) = with_timeout(probe) else {
-            self.record(
-                FindingLevel::Fail,
+        let Some(free) = with_timeout(probe) else {
+            self.fail(
                 DoctorTopic::Disk,
                 format!("{shown} is not responding"),
                 "check the disk or the network mount that holds it",
@@ -59,15 +57,13 @@ impl InstanceChecker<'_> {
         match first_not_owned_by(uid, path) {
             Ok(Some(other)) => {
                 let what = format!("{other:?} does not belong to user {owner}");
-                self.record(
-                    FindingLevel::Fail,
+                self.fail(
                     DoctorTopic::Permissions,
                     what,
                     format!("chown -R {owner} {shown}"),
                 );
             }
-            _ if metadata.mode() & forbidden_mode != 0 => self.record(
-                FindingLevel::Fail,
+            _ if metadata.mode() & forbidden_mode != 0 => self.fail(
                 DoctorTopic::Permissions,
                 format!("{shown} is accessible to other users"),
                 format!("chmod 700 {shown}"),
@@ -76,8 +72,7 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Permissions,
                 format!("{shown} belongs to user {owner}"),
             ),
-            _ => self.record(
-                FindingLevel::Warn,
+            _ => self.warn(
                 DoctorTopic::Permissions,
                 format!("cannot inspect {shown}"),
                 "run this command as root",
@@ -86,18 +81,10 @@ impl InstanceChecker<'_> {
 
         let free = free.unwrap_or(0) >> 20;
         let what = format!("{shown} has {free} MiB free");
-        match free < wanted_mib {
-            true => self.record(
-                if free == 0 {
-                    FindingLevel::Fail
-                } else {
-                    FindingLevel::Warn
-                },
-                DoctorTopic::Disk,
-                what,
-                full_disk_remedy,
-            ),
-            false => self.record_ok(DoctorTopic::Disk, what),
+        match free {
+            0 => self.fail(DoctorTopic::Disk, what, full_disk_remedy),
+            _ if free < wanted_mib => self.warn(DoctorTopic::Disk, what, full_disk_remedy),
+            _ => self.record_ok(DoctorTopic::Disk, what),
         }
 
         Some(metadata.dev())
@@ -116,8 +103,7 @@ impl InstanceChecker<'_> {
                 "give group {name} read access to the file and access to its parent directories. The file must be \
                  outside /home, /root, /tmp and /var/tmp"
             );
-            self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::Permissions,
                 format!("{name} cannot read {}", path.display()),
                 remedy,

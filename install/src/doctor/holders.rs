@@ -2,7 +2,7 @@
 
 use quorum::ManifestChain;
 
-use super::{DoctorTopic, FindingLevel, InstanceChecker};
+use super::{DoctorTopic, InstanceChecker};
 
 impl InstanceChecker<'_> {
     /// Warns of an unlock set that an earlier release dealt after the initial key ceremony. The D-TA works with such a
@@ -11,8 +11,7 @@ impl InstanceChecker<'_> {
         let epoch = chain.current().unlock.epoch();
 
         if !chain.is_pinned() {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Holders,
                 format!("the shares of epoch {epoch} are not bound to their manifest, so former holders can deceive a \
                     holder who has no checkpoint (.seen) file"),
@@ -21,8 +20,7 @@ impl InstanceChecker<'_> {
             );
         } else if chain.check_pinned().is_err() {
             // One in 16 million of the earlier releases' random ids looks marked.
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Holders,
                 format!("the holder set id of epoch {epoch} does not match its manifest, so holders who use this release refuse every request"),
                 "have the holders use release 0.5.0 until they have reshared (docs/specification/ceremonies.md)",
@@ -36,7 +34,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::doctor::DoctorFinding;
+    use crate::doctor::{DoctorFinding, FindingLevel};
 
     /// The findings for a chain of these manifests of the test vector.
     fn findings(names: &[&str]) -> Vec<DoctorFinding> {

@@ -4,10 +4,11 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use cli_support::ServerRole;
+use base::UnixUser;
+use cli_support::{Instance, ServerRole};
 use rustix::process::{Resource, getrlimit};
 
-use super::{DoctorTopic, FindingLevel, InstanceChecker};
+use super::{DoctorTopic, InstanceChecker};
 use crate::steps::START_WITH_VARIABLE;
 use crate::systemd_units;
 
@@ -33,7 +34,7 @@ impl InstanceChecker<'_> {
             true => "check with `timedatectl` on the host: a 5-second lag fails every request",
             false => "run systemd-timesyncd or chrony: a 5-second lag fails every request",
         };
-        self.record(FindingLevel::Warn, DoctorTopic::Clock, what, remedy);
+        self.warn(DoctorTopic::Clock, what, remedy);
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.
@@ -55,8 +56,7 @@ impl InstanceChecker<'_> {
         };
 
         match set.or(getrlimit(resource).maximum) {
-            Some(limit) if limit < needed => self.record(
-                FindingLevel::Warn,
+            Some(limit) if limit < needed => self.warn(
                 DoctorTopic::Limits,
                 format!("{key} of the {role} is {limit}"),
                 format!("raise it to {needed} or more, {place}"),
@@ -86,15 +86,13 @@ impl InstanceChecker<'_> {
                 "{unit} listens on {}, but `{key}` is {address}",
                 streams.join(", ")
             );
-            self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::SocketUnit,
                 what,
                 format!("change `{key}`, or change ListenStream with `systemctl edit {unit}`"),
             );
         } else if role == ServerRole::Proxy && !self.is_in_containers() {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::SocketUnit,
                 "there is no socket unit, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
@@ -112,10 +110,11 @@ impl InstanceChecker<'_> {
 
     /// Whether the services run in containers, which have no units and no timers.
     pub(super) fn is_in_containers(&self) -> bool {
-        std::env::var_os(START_WITH_VARIABLE).is_some()
-            && !self
-                .installed
-                .is_some_and(|instance| instance.has_systemd())
+        std::env::var_os(START_WITH_VARIABLE).is_some() && !self.has_systemd()
+    }
+
+    pub(super) fn has_systemd(&self) -> bool {
+        self.installed.is_some_and(Instance::has_systemd)
     }
 
     /// The unit of a role, or a pattern for several.
@@ -133,8 +132,18 @@ impl InstanceChecker<'_> {
         }
     }
 
+    /// Checks that the users who are `allowed` by the setting `key` include that of the calling `role`.
+    pub(super) fn check_admitted(&mut self, role: ServerRole, allowed: &[UnixUser], key: &str) {
+        if let Some(user) = self.user(role)
+            && allowed.iter().all(|one| one.uid != user.uid)
+        {
+            let what = format!("{key} does not include {}", user.name);
+            self.fail(DoctorTopic::Permissions, what, "add that user");
+        }
+    }
+
     /// The user that systemd runs a role as.
-    pub(super) fn user(&self, role: ServerRole) -> Option<base::UnixUser> {
+    pub(super) fn user(&self, role: ServerRole) -> Option<UnixUser> {
         self.unit_values(role, "service", "User")
             .pop()?
             .try_into()

@@ -20,9 +20,7 @@ use crate::setup::key_set;
 impl InstanceChecker<'_> {
     pub(super) fn check_login_service(&mut self) {
         let verifier = self.read_config(ServerRole::Verifier, LoadedVerifierConfig::read);
-        if let Some(portal) =
-            self.read_config(ServerRole::Portal, |path| Ok(portal::Config::read(path)?))
-        {
+        if let Some(portal) = self.read_config(ServerRole::Portal, portal::Config::read) {
             self.check_portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
         }
         if let Some(loaded) = &verifier {
@@ -49,36 +47,27 @@ impl InstanceChecker<'_> {
             self.check_readable(ServerRole::Console, path);
         }
 
-        if let Some(portal) = TlsListenerConfig::find(&self.directory, ServerRole::Portal)
-            .and_then(|it| it.configured_certificate().ok())
-            && !is_trusted(&portal.chain, config.ca_file.as_deref()).unwrap_or(false)
+        if let Some(chain) = TlsListenerConfig::find_chain(&self.directory, ServerRole::Portal)
+            && !is_trusted(&chain, config.ca_file.as_deref()).unwrap_or(false)
         {
             let what = format!(
                 "the console does not trust the portal's CA, {}",
-                portal.chain.anchor()
+                chain.anchor()
             );
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Console,
                 what,
                 "name that CA's certificate as `ca_file` in console.toml",
             );
         }
 
-        let (Some(verifier), user) = (verifier, self.user(ServerRole::Console)) else {
-            return;
-        };
+        let Some(verifier) = verifier else { return };
         if self.has_file(&verifier.operator_socket)
             && let Some(why) = probe_error(ServerRole::Console, config.listen)
         {
             if self.is_disabled(ServerRole::Console) {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
-                self.record(
-                    FindingLevel::Next,
-                    DoctorTopic::Console,
-                    "the console is not running",
-                    start,
-                );
+                self.suggest(DoctorTopic::Console, "the console is not running", start);
             } else {
                 self.record_no_answer(self.level_when_down(true), ServerRole::Console, why);
             }
@@ -92,46 +81,26 @@ impl InstanceChecker<'_> {
         {
             let what =
                 format!("the console's client id is {id}, but `help_desk.application` is {named}");
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Console,
-                what,
-                "set both to the same value",
-            );
+            self.fail(DoctorTopic::Console, what, "set both to the same value");
         }
 
-        let shares_the_user = user.is_some() && user == self.user(ServerRole::Verifier);
-        if shares_the_user {
+        let user = self.user(ServerRole::Console);
+        if user.is_some() && user == self.user(ServerRole::Verifier) {
             let what = "the console runs as the verifier's user, so an attacker who compromises it controls every account";
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Console,
                 what,
                 "run it as the user dta-console, as the package's unit does",
             );
         } else if verifier.help_desk.is_none() {
-            self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::Console,
                 "verifier.toml has no `[help_desk]`",
                 "add that table (docs/guide/login/console.md), and reload the verifier",
             );
-        } else if let Some(user) = user
-            && verifier
-                .console_users()
-                .iter()
-                .all(|one| one.uid != user.uid)
-        {
-            let what = format!(
-                "`help_desk.users` in verifier.toml does not include {}",
-                user.name
-            );
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Permissions,
-                what,
-                "add that user",
-            );
+        } else {
+            let key = "`help_desk.users` in verifier.toml";
+            self.check_admitted(ServerRole::Console, &verifier.console_users(), key);
         }
     }
 
@@ -151,8 +120,7 @@ impl InstanceChecker<'_> {
         });
 
         if follows_the_guide && !keeps_domains {
-            self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::Ldap,
                 "saslauthd drops the domain of a name, so the password of kim also authenticates kim@corp.example",
                 "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
@@ -178,27 +146,14 @@ impl InstanceChecker<'_> {
 
         let Some(verifier) = verifier else { return };
         if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Configuration,
-                "`verifier_socket` in portal.toml does not match `portal_socket` in verifier.toml",
-                "set both to the same value",
+            self.record_mismatch(
+                "`verifier_socket` in portal.toml",
+                "`portal_socket` in verifier.toml",
             );
         }
 
-        if let Some(user) = self.user(ServerRole::Portal)
-            && verifier.portal_users.iter().all(|one| one.uid != user.uid)
-        {
-            self.record(
-                FindingLevel::Fail,
-                DoctorTopic::Permissions,
-                format!(
-                    "`portal_users` in verifier.toml does not include {}",
-                    user.name
-                ),
-                "add that user",
-            );
-        }
+        let key = "`portal_users` in verifier.toml";
+        self.check_admitted(ServerRole::Portal, &verifier.portal_users, key);
 
         if self.has_file(&verifier.operator_socket)
             && config.tls_cert.is_none()
@@ -231,21 +186,27 @@ impl InstanceChecker<'_> {
         }
 
         match status {
-            Some(status) => {
-                if let Some(status) = self.ok_or_record(DoctorTopic::Service, status) {
-                    self.check_running_verifier(config, &status);
-                    self.check_remaining_setup(config);
-                }
+            Some(Ok(status)) => {
+                self.check_running_verifier(config, &status);
+                self.check_remaining_setup(config);
             }
-            None => self.record_stopped_verifier(config),
+            Some(Err(error)) => self.record_error(DoctorTopic::Service, &error),
+            None => {
+                let has_served = self.has_file(&config.state_dir.join(database::SEEN_DIR));
+                self.record_stopped(
+                    InstanceKind::Login,
+                    "the verifier is not running",
+                    has_served,
+                );
+            }
         }
         self.check_applications(config);
     }
 
     fn check_verifier_files(&mut self, config: &verifier::Config, is_running: bool) {
-        config
-            .files()
-            .for_each(|path| self.check_readable(ServerRole::Verifier, path));
+        for path in config.files() {
+            self.check_readable(ServerRole::Verifier, path);
+        }
 
         // A verifier that runs has accepted its files. One that does not may have refused them.
         let level = if is_running {
@@ -265,8 +226,7 @@ impl InstanceChecker<'_> {
         );
 
         if self.has_file(&self.directory.join(key_set::OLD_KEYS_FILE)) {
-            self.record(
-                FindingLevel::Fail,
+            self.fail(
                 DoctorTopic::Keys,
                 "a key rotation is not finished, and the old private keys are still here",
                 "run the same `dta login change` again",
@@ -289,8 +249,7 @@ impl InstanceChecker<'_> {
                 .first()
                 .filter(|program| program.contains('/') && !self.has_file(Path::new(program)))
             {
-                self.record(
-                    FindingLevel::Fail,
+                self.fail(
                     topic,
                     format!("cannot find {program}"),
                     format!("install it, or correct `{key}`"),
@@ -301,8 +260,7 @@ impl InstanceChecker<'_> {
         if let Some(database) = &config.database
             && database.trusts_any_ca()
         {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Database,
                 "the verifier accepts a PostgreSQL certificate from any public or system CA, and a spoofed server \
                  would receive the password in the clear",
@@ -311,31 +269,21 @@ impl InstanceChecker<'_> {
         }
     }
 
-    fn record_stopped_verifier(&mut self, config: &verifier::Config) {
-        let start = match self.user(ServerRole::Verifier) {
-            Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
-            None => self.manual_start_hint("verifier and portal"),
-        };
-        let has_served = self.has_file(&config.state_dir.join(database::SEEN_DIR));
-        let level = self.level_when_down(has_served);
-        self.record(
-            level,
-            DoctorTopic::Service,
-            "the verifier is not running",
-            start,
-        );
-    }
-
     fn check_running_verifier(&mut self, config: &verifier::Config, status: &VerifierStatus) {
         let mut checks = status.checks();
-        if let Some(warning) = self.untracked_customers_warning(status) {
+        // Only this machine's record of the last key change names these old customers.
+        let file = self.directory.join("verifier.toml");
+        let untracked = crate::untracked_old_customers(&file, &status.logs.findings);
+        if let Some(untracked) = self.ok_or_record(DoctorTopic::Keys, untracked)
+            && let Some(warning) = status_text::unsuspended_warning(&untracked)
+        {
             // Nobody reads the logs of those customers, so the logs cannot count as clean.
             checks.retain(|check| {
                 check.topic != HealthTopic::Logs || check.level != FindingLevel::Ok
             });
             // The operator may have confirmed the suspension long ago, so this does not fail the instance.
             let remedy = status_text::HAVE_IT_SUSPENDED;
-            self.record(FindingLevel::Warn, DoctorTopic::Logs, warning, remedy);
+            self.warn(DoctorTopic::Logs, warning, remedy);
         }
 
         // The doctor has found these conditions in the files, since it also checks a verifier that is stopped.
@@ -359,21 +307,12 @@ impl InstanceChecker<'_> {
             self.check_way_to_dtas(config);
         }
         if status.counts.users == 0 {
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::Users,
                 "none yet",
                 format!("dta user add alice{}", self.instance_flag()),
             );
         }
-    }
-
-    /// The warning about old customers that only this machine's record of the last key change names.
-    fn untracked_customers_warning(&mut self, status: &VerifierStatus) -> Option<String> {
-        let findings = &status.logs.findings;
-        let untracked =
-            crate::untracked_old_customers(&self.directory.join("verifier.toml"), findings);
-        status_text::unsuspended_warning(&self.ok_or_record(DoctorTopic::Keys, untracked)?)
     }
 
     fn check_applications(&mut self, config: &verifier::Config) {
@@ -390,12 +329,11 @@ impl InstanceChecker<'_> {
         .unwrap_or_default()
         {
             let remedy = "if that is a mistake, correct it with `dta app set`, in the console, or in verifier.toml";
-            self.record(FindingLevel::Warn, DoctorTopic::Names, warning, remedy);
+            self.warn(DoctorTopic::Names, warning, remedy);
         }
 
         if config.stock_clients && !apps.iter().any(|app| app.stock) {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::StockClients,
                 "`stock_clients` is on, but no application accepts MIRACL's client",
                 "run `dta app set ID --stock=true` for each application that uses it, or turn `stock_clients` off",
@@ -403,8 +341,7 @@ impl InstanceChecker<'_> {
         }
 
         if apps.is_empty() {
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::Applications,
                 "none yet",
                 format!("dta app add NAME --redirect URL{}", self.instance_flag()),
@@ -428,8 +365,7 @@ impl InstanceChecker<'_> {
         if config.mail_command.is_empty() {
             let what =
                 "no email is sent, so users are not notified of new devices on their accounts";
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::Mail,
                 what,
                 "set `mail_command` in verifier.toml (docs/guide/login/users.md)",
@@ -437,8 +373,7 @@ impl InstanceChecker<'_> {
         }
 
         if !self.has_file(&self.directory.join("console.toml")) {
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::Console,
                 "no console is set up on this machine",
                 "follow \"Add the console\" in docs/guide/login/running.md, if a help desk needs one",
@@ -475,11 +410,9 @@ impl InstanceChecker<'_> {
             ),
         };
 
-        let level = if wanted <= max {
-            FindingLevel::Ok
-        } else {
-            FindingLevel::Warn
-        };
-        self.record(level, DoctorTopic::Connections, what, remedy);
+        match wanted <= max {
+            true => self.record_ok(DoctorTopic::Connections, what),
+            false => self.warn(DoctorTopic::Connections, what, remedy),
+        }
     }
 }

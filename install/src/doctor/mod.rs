@@ -25,4 +25,4 @@ use self::checker::{DISK_TIMEOUT, InstanceChecker, with_timeout};
 pub(crate) use self::command::report;
 pub use self::command::{DoctorArgs, doctor};
 pub use self::dta_health::ensure_dta_healthy;
-pub(crate) use self::finding::{DoctorFinding, DoctorTopic, GuidedResponse};
+pub(crate) use self::finding::{DoctorFinding, DoctorTopic};

@@ -38,7 +38,7 @@ impl InstanceChecker<'_> {
                 "set `listen = \"[::]:{}\"` in {role}.toml, and change its socket unit ({GUIDE})",
                 listen.port()
             );
-            self.record(FindingLevel::Warn, TOPIC, what, remedy);
+            self.warn(TOPIC, what, remedy);
         }
     }
 
@@ -75,8 +75,7 @@ impl InstanceChecker<'_> {
     pub(super) fn check_way_to_dtas(&mut self, config: &verifier::Config) {
         let file = self.directory.join(SETTINGS_FILE);
         if self.has_file(&file) {
-            return self.record(
-                FindingLevel::Warn,
+            return self.warn(
                 TOPIC,
                 "if a D-TA is up but cannot be reached, the outbound proxy may be at fault",
                 format!("check {SETTINGS_FILE} and {PASSWORD_FILE} ({GUIDE})"),
@@ -91,6 +90,6 @@ impl InstanceChecker<'_> {
         let what = "this shell calls the D-TAs through https_proxy, but the services do not inherit that variable";
         let url = proxy.url().unwrap_or("http://HOST:PORT");
         let remedy = format!("write https_proxy={url} into {} ({GUIDE})", file.display());
-        self.record(FindingLevel::Warn, TOPIC, what, remedy);
+        self.warn(TOPIC, what, remedy);
     }
 }

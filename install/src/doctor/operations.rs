@@ -17,7 +17,7 @@ use server_support::process::run_blocking;
 use state::backup::FULL_REGISTRY_LEN;
 use wire::address::IpRange;
 
-use super::{DISK_TIMEOUT, DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
+use super::{DISK_TIMEOUT, DoctorTopic, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
 use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
 
@@ -44,31 +44,27 @@ impl InstanceChecker<'_> {
         let shown = path.display().to_string();
 
         let Some(folder) = with_timeout(move || BackupFolderStatus::read(&path, live)) else {
-            return self.record(
-                FindingLevel::Fail,
+            return self.fail(
                 DoctorTopic::Disk,
                 format!("{shown} is not responding"),
                 "check the disk that holds it",
             );
         };
         if folder.is_unreadable {
-            return self.record(
-                FindingLevel::Warn,
+            return self.warn(
                 DoctorTopic::Backup,
                 format!("cannot inspect {shown}"),
                 "run this command as root",
             );
         }
 
-        let (level, what, remedy) =
-            folder.backup_finding(instance, kind, self.backup_schedule_hint());
-        self.record(level, DoctorTopic::Backup, what, remedy);
-        if let Some((level, what, remedy)) = folder.dta_backup_len.and_then(size_finding) {
-            self.record(level, DoctorTopic::Backup, what, remedy);
+        self.check_last_stamp(&folder, instance, kind);
+        if let Some(what) = folder.dta_backup_len.and_then(size_warning) {
+            let remedy = "add new customers to another instance (docs/reference/limits.md)";
+            self.warn(DoctorTopic::Backup, what, remedy);
         }
         if off_site::is_set_up(instance, kind) {
-            let (level, what, remedy) = folder.off_site_finding(instance, kind);
-            self.record(level, DoctorTopic::Copy, what, remedy);
+            self.check_off_site(&folder, instance, kind);
         } else {
             let remedy = match self.is_in_containers() {
                 true => "have the host copy the volume `backups` off this machine every night, and then run \
@@ -77,7 +73,7 @@ impl InstanceChecker<'_> {
                 false => off_site::setup_remedy(instance),
             };
             let what = "no off-site backup is configured";
-            self.record(FindingLevel::Next, DoctorTopic::Copy, what, remedy);
+            self.suggest(DoctorTopic::Copy, what, remedy);
         }
 
         if let Some(file) = recovery_key::secret_key_on_machine(instance) {
@@ -85,8 +81,7 @@ impl InstanceChecker<'_> {
                 "the recovery key is still on this machine, in {}",
                 file.display()
             );
-            self.record(
-                FindingLevel::Next,
+            self.suggest(
                 DoctorTopic::RecoveryKey,
                 what,
                 "store the recovery key elsewhere, and delete it from this machine",
@@ -102,16 +97,15 @@ impl InstanceChecker<'_> {
         let shown = file.display();
         let remedy = format!("copy {VKEY_FILE} from the records of the last ceremony to {shown}");
 
-        match read_vkey(&file) {
+        let text = base::text::read(&file).ok();
+        match text.and_then(|it| base::text::parse_or_tidy(&it, VerifierKey::from_file).ok()) {
             Some(key) if key.covers(&in_force) => {}
-            _ if !self.has_file(&file) => self.record(
-                FindingLevel::Next,
+            _ if !self.has_file(&file) => self.suggest(
                 DoctorTopic::Audit,
                 "the nightly audit log check has no pinned key, so it trusts the key that the authority reports",
                 remedy,
             ),
-            _ => self.record(
-                FindingLevel::Warn,
+            _ => self.warn(
                 DoctorTopic::Audit,
                 format!("{shown} is missing a node key of this D-TA"),
                 remedy,
@@ -137,8 +131,7 @@ impl InstanceChecker<'_> {
         };
         let is_admitted = callers.iter().any(|range| range.contains(own));
         if !is_admitted {
-            self.record(
-                FindingLevel::Warn,
+            self.warn(
                 DoctorTopic::Monitoring,
                 format!("the doctor cannot check the {role}'s monitoring port"),
                 format!(
@@ -164,8 +157,7 @@ impl InstanceChecker<'_> {
             }
         };
         let Some(address) = address else {
-            return self.record(
-                FindingLevel::Next,
+            return self.suggest(
                 DoctorTopic::Monitoring,
                 "`monitor_listen` is not set",
                 "set it (docs/guide/operations/monitoring.md)",
@@ -184,8 +176,7 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Monitoring,
                 format!("/metrics was read {seconds} s ago"),
             ),
-            _ => self.record(
-                FindingLevel::Next,
+            _ => self.suggest(
                 DoctorTopic::Monitoring,
                 format!("nothing scrapes {target}"),
                 remedy,
@@ -193,9 +184,6 @@ impl InstanceChecker<'_> {
         }
     }
 }
-
-/// A finding's level, its text and its remedy.
-type BackupFinding = (FindingLevel, String, String);
 
 /// What the doctor has read of a backup folder.
 struct BackupFolderStatus {
@@ -233,151 +221,133 @@ impl BackupFolderStatus {
             live,
         }
     }
+}
 
-    fn backup_finding(
-        &self,
+impl InstanceChecker<'_> {
+    fn check_last_stamp(
+        &mut self,
+        folder: &BackupFolderStatus,
         instance: &Instance,
         kind: InstanceKind,
-        schedule_hint: &str,
-    ) -> BackupFinding {
+    ) {
+        let topic = DoctorTopic::Backup;
         if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
             let what = "the backups do not include the login service's secrets, and cannot be restored without them";
-            return (
-                FindingLevel::Warn,
-                what.to_owned(),
-                recovery_key::setup_command(instance),
-            );
+            return self.warn(topic, what, recovery_key::setup_command(instance));
         }
 
         let path = instance.backup_folder(kind);
         let shown = path.display();
         let mut remedy = format!("dta backup {}{}", instance.name, instance.root_flag());
-
-        let (level, what) = match self.last_backup {
-            None => (
-                FindingLevel::Warn,
-                format!("{shown} contains no backup that is complete enough to restore"),
-            ),
-            Some((_, BackupFreshness::Outdated)) => {
-                if self.live.is_sealed {
-                    remedy = format!(
-                        "have the holders run `dta unlock --instance {}{}`",
-                        instance.name,
-                        instance.root_flag()
-                    );
-                }
-                (
-                    FindingLevel::Fail,
-                    format!("the last backup does not include {}", last_change(kind)),
-                )
-            }
-            Some(_) if !is_intact(&instance.backup_folder(kind)) => (
-                FindingLevel::Warn,
-                "the last backup is incomplete, damaged or missing".to_owned(),
-            ),
-            Some(_) if !instance.is_owner(&path, kind.user()) => (
-                FindingLevel::Warn,
-                format!("the nightly job cannot write to {shown}"),
-            ),
-            Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => {
-                remedy = format!("run `{remedy}`, and {schedule_hint}");
-                (
-                    FindingLevel::Warn,
-                    format!("the last backup is {hours} h old"),
-                )
-            }
-            Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
-            Some((hours, BackupFreshness::Current)) => (
-                FindingLevel::Ok,
-                format!("the last backup is {hours} h old"),
-            ),
+        let Some((hours, freshness)) = folder.last_backup else {
+            let what = format!("{shown} contains no backup that is complete enough to restore");
+            return self.warn(topic, what, remedy);
         };
-        (level, what, remedy)
+
+        let age = format!("the last backup is {hours} h old");
+        match freshness {
+            BackupFreshness::Outdated => {
+                if folder.live.is_sealed {
+                    remedy = format!("have the holders run `dta unlock{}`", self.instance_flag());
+                }
+                let what = format!("the last backup does not include {}", last_change(kind));
+                self.fail(topic, what, remedy);
+            }
+            _ if !is_intact(&path) => self.warn(
+                topic,
+                "the last backup is incomplete, damaged or missing",
+                remedy,
+            ),
+            _ if !instance.is_owner(&path, kind.user()) => self.warn(
+                topic,
+                format!("the nightly job cannot write to {shown}"),
+                remedy,
+            ),
+            _ if hours >= MAX_BACKUP_AGE_HOURS => {
+                let hint = self.backup_schedule_hint();
+                self.warn(topic, age, format!("run `{remedy}`, and {hint}"));
+            }
+            BackupFreshness::Unknown => self.record_unknown(topic, folder, kind, &remedy),
+            BackupFreshness::Current => self.record_ok(topic, age),
+        }
     }
 
-    fn off_site_finding(&self, instance: &Instance, kind: InstanceKind) -> BackupFinding {
+    fn check_off_site(
+        &mut self,
+        folder: &BackupFolderStatus,
+        instance: &Instance,
+        kind: InstanceKind,
+    ) {
+        let topic = DoctorTopic::Copy;
         // The stamp shows only that the destination had the backup once.
         if let Err(error) = off_site::check_copy(instance, kind, DISK_TIMEOUT) {
-            let remedy = error.remedy().unwrap_or_default().to_owned();
-            return (FindingLevel::Fail, error_chain(&error), remedy);
+            return self.fail(
+                topic,
+                error_chain(&error),
+                error.remedy().unwrap_or_default(),
+            );
         }
 
-        // If a local copy works, the question is when one has last left the machine.
-        let is_left_to_operator = self.is_copy_local
+        let mut judged = folder.last_copy;
+        let mut never = "no backup has been copied off-site yet";
+        let mut remedy = off_site::remedy(instance, kind);
+        if folder.is_copy_local
             && matches!(
-                self.last_copy,
+                judged,
                 Some((..MAX_BACKUP_AGE_HOURS, BackupFreshness::Current))
-            );
-        let judged = if is_left_to_operator {
-            self.last_off_site
-        } else {
-            self.last_copy
-        };
-
-        let remedy = match self.last_backup {
-            _ if is_left_to_operator => format!(
+            )
+        {
+            // If a local copy works, the question is when one has last left the machine.
+            judged = folder.last_off_site;
+            never = "the copy may be on a disk or in a cache of this machine";
+            remedy = format!(
                 "when the copy has left this machine, run `dta backup copied {}{}`. Or copy to NFS, SMB or sshfs",
                 instance.name,
                 instance.root_flag()
-            ),
-            Some((_, BackupFreshness::Current)) => off_site::remedy(instance, kind),
-            _ => format!(
-                "create a backup first. Then {}",
-                off_site::remedy(instance, kind)
-            ),
+            );
+        } else if !matches!(folder.last_backup, Some((_, BackupFreshness::Current))) {
+            remedy = format!("create a backup first. Then {remedy}");
+        }
+        let Some((hours, freshness)) = judged else {
+            return self.warn(topic, never, remedy);
         };
+
         let is_under_way =
             || off_site::unit(instance).is_some_and(|unit| unit_state(&unit) == "activating");
-
-        let (level, what) = match judged {
-            None if is_left_to_operator => (
-                FindingLevel::Warn,
-                "the copy may be on a disk or in a cache of this machine".to_owned(),
-            ),
-            None => (
-                FindingLevel::Warn,
-                "no backup has been copied off-site yet".to_owned(),
-            ),
-            Some((_, BackupFreshness::Outdated)) if is_under_way() => (
-                FindingLevel::Warn,
-                format!("{} is still being copied", last_change(kind)),
-            ),
-            Some((_, BackupFreshness::Outdated)) => (
-                FindingLevel::Fail,
-                format!(
-                    "the last off-site backup does not include {}",
-                    last_change(kind)
-                ),
-            ),
-            Some((hours @ MAX_BACKUP_AGE_HOURS.., _)) => (
-                FindingLevel::Warn,
-                format!("the last off-site backup was {hours} h ago"),
-            ),
-            Some((_, BackupFreshness::Unknown)) => return self.unknown_finding(kind, remedy),
-            Some((hours, BackupFreshness::Current)) => (
-                FindingLevel::Ok,
-                format!("the last off-site backup was {hours} h ago"),
-            ),
-        };
-        (level, what, remedy)
+        let age = format!("the last off-site backup was {hours} h ago");
+        let change = last_change(kind);
+        match freshness {
+            BackupFreshness::Outdated if is_under_way() => {
+                self.warn(topic, format!("{change} is still being copied"), remedy)
+            }
+            BackupFreshness::Outdated => {
+                let what = format!("the last off-site backup does not include {change}");
+                self.fail(topic, what, remedy);
+            }
+            _ if hours >= MAX_BACKUP_AGE_HOURS => self.warn(topic, age, remedy),
+            BackupFreshness::Unknown => self.record_unknown(topic, folder, kind, &remedy),
+            BackupFreshness::Current => self.record_ok(topic, age),
+        }
     }
 
-    /// The finding for a backup of unknown freshness. `renewal` is the remedy that writes a new stamp.
-    fn unknown_finding(&self, kind: InstanceKind, renewal: String) -> BackupFinding {
-        let remedy = match (self.live.state_digest, kind) {
+    /// Records a backup of unknown freshness. `renewal` is the remedy that writes a new stamp.
+    fn record_unknown(
+        &mut self,
+        topic: DoctorTopic,
+        folder: &BackupFolderStatus,
+        kind: InstanceKind,
+        renewal: &str,
+    ) {
+        let remedy = match (folder.live.state_digest, kind) {
             (Some(_), _) => renewal,
             (None, InstanceKind::Dta) => {
                 "upgrade the authority to this release (docs/guide/operations/upgrade.md)"
-                    .to_owned()
             }
-            (None, InstanceKind::Login) => "run this command as root".to_owned(),
+            (None, InstanceKind::Login) => "run this command as root",
         };
-
-        let what = format!(
-            "cannot tell whether the last backup includes {}",
-            last_change(kind)
-        );
-        (FindingLevel::Warn, what, remedy)
+        let change = last_change(kind);
+        let what = format!("cannot tell whether the last backup includes {change}");
+        self.warn(topic, what, remedy);
     }
 }
 
@@ -390,18 +360,13 @@ fn dta_backup_len(folder: &Path) -> Option<u64> {
 }
 
 /// The warning for a backup of `len` bytes, if that is close to the limit.
-fn size_finding(len: u64) -> Option<BackupFinding> {
+fn size_warning(len: u64) -> Option<String> {
     let percent = len.saturating_mul(100) / FULL_REGISTRY_LEN as u64;
-    if percent < BACKUP_SIZE_WARNING_PERCENT {
-        return None;
-    }
-
     let limit = FULL_REGISTRY_LEN >> 20;
     let what = format!(
         "the last one takes {percent} % of the {limit} MiB from which new customers and keys are refused"
     );
-    let remedy = "add new customers to another instance (docs/reference/limits.md)";
-    Some((FindingLevel::Warn, what, remedy.to_owned()))
+    (percent >= BACKUP_SIZE_WARNING_PERCENT).then_some(what)
 }
 
 fn last_change(kind: InstanceKind) -> &'static str {
@@ -433,12 +398,8 @@ fn is_intact(folder: &Path) -> bool {
     is_unchanged && (is_finished || is_under_way)
 }
 
-fn read_vkey(file: &Path) -> Option<VerifierKey> {
-    base::text::parse_or_tidy(&base::text::read(file).ok()?, VerifierKey::from_file).ok()
-}
-
 fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
-    let reply = fetch_health(address)?;
+    let reply = fetch_from_monitor(address, "/health")?;
     reply
         .headers()
         .get(LAST_SCRAPE_HEADER)?
@@ -446,11 +407,6 @@ fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
         .ok()?
         .parse()
         .ok()
-}
-
-/// What `/health` answers at a server's `monitor_listen`.
-pub(super) fn fetch_health(address: SocketAddr) -> Option<http::Response<impl AsRef<[u8]>>> {
-    fetch_from_monitor(address, "/health")
 }
 
 /// Where this machine reaches a listener. One on `[::]` accepts IPv4 too.
@@ -489,8 +445,7 @@ mod tests {
         let warning_after = |name: &str, len| {
             let file = folder.path().join(format!("nightly-{name}"));
             File::create(file).unwrap().set_len(len).unwrap();
-            let finding = dta_backup_len(folder.path()).and_then(size_finding);
-            finding.map(|(_, what, _)| what)
+            dta_backup_len(folder.path()).and_then(size_warning)
         };
         let threshold = (FULL_REGISTRY_LEN as u64 * 4).div_ceil(5);
 

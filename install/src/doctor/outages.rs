@@ -11,13 +11,13 @@ use audit::failure_latch::BLOCKED;
 use audit::files::anchor_path;
 use audit::journal_reader::{JournalItem, JournalReader};
 use audit::shards::LogShard;
-use cli_support::ServerRole;
 use cli_support::instance_files::entries;
+use cli_support::{Instance, InstanceKind, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::operator::NotIssuingReason;
 use server_support::proxy_link::IssuingHealth;
 
-use super::operations::fetch_health;
+use super::operations::fetch_from_monitor;
 use super::{DoctorTopic, FindingLevel, InstanceChecker, with_timeout};
 use crate::ping;
 use crate::steps::START_WITH_VARIABLE;
@@ -35,20 +35,27 @@ impl InstanceChecker<'_> {
         }
     }
 
-    /// How to start these roles without systemd.
-    pub(super) fn manual_start_hint(&self, roles: &str) -> String {
+    /// Records that the main server of this kind is down, and how to start all of them.
+    pub(super) fn record_stopped(&mut self, kind: InstanceKind, what: &str, has_served: bool) {
         let etc = self.directory.display();
-        std::env::var(START_WITH_VARIABLE)
-            .unwrap_or_else(|_| format!("start `dta ROLE --config {etc}/ROLE.toml` for {roles}"))
+        let roles = match kind {
+            InstanceKind::Dta => "hsm, authority and proxy",
+            InstanceKind::Login => "verifier and portal",
+        };
+        let start = match (self.user(kind.role()), std::env::var(START_WITH_VARIABLE)) {
+            (Some(_), _) => format!("systemctl enable --now {}", kind.systemd_target(&self.name)),
+            (None, Ok(how)) => how,
+            (None, Err(_)) => format!("start `dta ROLE --config {etc}/ROLE.toml` for {roles}"),
+        };
+        let level = self.level_when_down(has_served);
+        self.record(level, DoctorTopic::Service, what, start);
     }
 
     /// Whether systemd runs this instance, and is not meant to start `role`.
     pub(super) fn is_disabled(&self, role: ServerRole) -> bool {
         let mut command = Command::new("systemctl");
         command.args(["is-enabled", &self.unit(role, "service")]);
-        self.installed
-            .is_some_and(|instance| instance.has_systemd())
-            && !command.output().is_ok_and(|output| output.status.success())
+        self.has_systemd() && !command.output().is_ok_and(|output| output.status.success())
     }
 
     pub(super) fn check_proxy_answers(
@@ -75,7 +82,7 @@ impl InstanceChecker<'_> {
 
     /// Asks a proxy whether its authority on another host issues.
     fn check_remote_authority(&mut self, monitor: SocketAddr) {
-        let health = fetch_health(monitor)
+        let health = fetch_from_monitor(monitor, "/health")
             .and_then(|reply| serde_json::from_slice::<IssuingHealth>(reply.body().as_ref()).ok());
         if let Some(reason) = health.and_then(|health| health.reason) {
             let what = format!("the proxy answers, but nothing is issued: {reason}");
@@ -90,10 +97,7 @@ impl InstanceChecker<'_> {
         role: ServerRole,
         why: base::Error,
     ) {
-        let remedy = if self
-            .installed
-            .is_some_and(|instance| instance.has_systemd())
-        {
+        let remedy = if self.has_systemd() {
             let unit = self.unit(role, "service");
             format!("read `journalctl -u {unit}`, and run `systemctl restart {unit}`")
         } else {
@@ -110,22 +114,14 @@ impl InstanceChecker<'_> {
     }
 
     pub(super) fn check_failed_units(&mut self) {
-        if !self
-            .installed
-            .is_some_and(|instance| instance.has_systemd())
-        {
+        if !self.has_systemd() {
             return;
         }
 
-        let is_named = self.installed.is_some_and(|instance| instance.is_named());
-        let pattern = self.unit(
-            if is_named {
-                "*"
-            } else {
-                ServerRole::Proxy.name()
-            },
-            "*",
-        );
+        let pattern = match self.installed.is_some_and(Instance::is_named) {
+            true => self.unit("*", "*"),
+            false => self.unit(ServerRole::Proxy, "*"),
+        };
         let output = Command::new("systemctl")
             .args([
                 "show",
@@ -134,8 +130,7 @@ impl InstanceChecker<'_> {
             ])
             .output();
         let Some(output) = output.ok().filter(|output| output.status.success()) else {
-            return self.record(
-                FindingLevel::Warn,
+            return self.warn(
                 TOPIC,
                 "cannot query systemd for failed units",
                 "run this command as root",

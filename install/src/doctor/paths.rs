@@ -5,14 +5,7 @@ use std::path::{Path, absolute};
 use cli_support::ServerRole;
 use toml::{Table, Value};
 
-use super::{DoctorTopic, FindingLevel, InstanceChecker};
-
-/// The directory against which a relative path is resolved.
-#[derive(Clone, Copy)]
-enum RelativePathBase {
-    ConfigFile,
-    WorkingDirectory,
-}
+use super::{DoctorTopic, InstanceChecker};
 
 impl InstanceChecker<'_> {
     pub(super) fn check_relative_paths(&mut self, role: ServerRole, file: &Path) {
@@ -30,21 +23,20 @@ impl InstanceChecker<'_> {
             };
 
             for path in values.iter().filter_map(Value::as_str) {
-                match relative_path_base(role, key, path) {
-                    Some(RelativePathBase::ConfigFile) => from_file.push(format!("`{key}`")),
-                    Some(RelativePathBase::WorkingDirectory) => self.record(
-                        FindingLevel::Warn,
-                        DoctorTopic::Paths,
-                        format!(
-                            "`{key}` in {role}.toml is relative to the working directory, not to the file: here it \
-                             is {}, under systemd {}",
-                            display_absolute(Path::new(path)),
-                            display_absolute(&Path::new("/").join(path)),
-                        ),
-                        "use an absolute path",
-                    ),
-                    None => {}
+                if !is_relative_path(key, path) {
+                    continue;
                 }
+                if !follows_working_directory(role, key) {
+                    from_file.push(format!("`{key}`"));
+                    continue;
+                }
+                let what = format!(
+                    "`{key}` in {role}.toml is relative to the working directory, not to the file: here it \
+                     is {}, under systemd {}",
+                    display_absolute(Path::new(path)),
+                    display_absolute(&Path::new("/").join(path))
+                );
+                self.warn(DoctorTopic::Paths, what, "use an absolute path");
             }
         }
 
@@ -60,27 +52,25 @@ impl InstanceChecker<'_> {
     }
 }
 
-/// `None` unless the value is a relative path.
-fn relative_path_base(role: ServerRole, key: &str, value: &str) -> Option<RelativePathBase> {
+fn is_relative_path(key: &str, value: &str) -> bool {
     let is_path = [
         "socket", "sockets", "_dir", "_file", "_cert", "_key", "_keys", "_ca", "customer", "_share",
     ]
     .iter()
     .any(|ending| key.ends_with(ending));
 
-    match (role, key) {
-        _ if Path::new(value).is_absolute() => None,
-        (_, "pin_file") if value.starts_with("$CREDENTIALS_DIRECTORY") => None,
+    match key {
+        _ if Path::new(value).is_absolute() => false,
+        "pin_file" => !value.starts_with("$CREDENTIALS_DIRECTORY"),
         // The system searches for a bare name.
-        (_, "module") => value.contains('/').then_some(RelativePathBase::ConfigFile),
-        (_, "mail_command" | "sms_command") => value
-            .contains('/')
-            .then_some(RelativePathBase::WorkingDirectory),
-        (ServerRole::Authority | ServerRole::Proxy, _) => {
-            is_path.then_some(RelativePathBase::WorkingDirectory)
-        }
-        _ => is_path.then_some(RelativePathBase::ConfigFile),
+        "module" | "mail_command" | "sms_command" => value.contains('/'),
+        _ => is_path,
     }
+}
+
+/// Every other relative path is resolved against the file's directory.
+fn follows_working_directory(role: ServerRole, key: &str) -> bool {
+    key.ends_with("_command") || matches!(role, ServerRole::Authority | ServerRole::Proxy)
 }
 
 fn display_absolute(path: &Path) -> String {
