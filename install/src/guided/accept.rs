@@ -1,10 +1,9 @@
 //! `dta customer accept`: registers a login as a customer, and prints the answer to its request.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base::Result;
 use base::error::conflict;
-use base::files::{self, FileVisibility};
 use base::time::unix_seconds;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::fingerprint::print_hash;
@@ -15,15 +14,17 @@ use cli_support::{Instance, ServerRole};
 use operator_protocol::armour::ArmourKind;
 use operator_protocol::operator::{CustomerListReply, CustomerReport, OperatorOp};
 use quorum::FormatVersion1;
-use server_support::certificates::certificates_to_pem;
 use state::{CustomerId, CustomerPolicy, PermitWindow, PolicyOperation};
 use wire::api::{CustomerStatus, KeyRole, Suite};
 
 use super::ArmourOutput;
 use crate::backup::{back_up_change, back_up_new_key};
-use crate::certificate::{TlsListenerConfig, is_trusted, proxy_ca, read_cas};
+use crate::certificate::{
+    TlsListenerConfig, is_trusted, proxy_ca, read_ca_pem, record_ca, recorded_ca,
+};
 use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
 use crate::steps;
+use crate::writing::write_public;
 
 const ROLES: [KeyRole; 4] = [
     KeyRole::Enrol,
@@ -72,28 +73,12 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         None => false,
     };
 
-    let proxy = instance
-        .as_ref()
-        .and_then(|instance| TlsListenerConfig::find(&instance.config_dir(), ServerRole::Proxy));
-    let chain = proxy
-        .and_then(|proxy| proxy.configured_certificate().ok())
-        .map(|it| it.chain);
-    let is_known_by = |ca: Option<&Path>| {
-        chain
-            .as_ref()
-            .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
-    };
-
-    let recorded = instance.as_ref().and_then(crate::certificate::recorded_ca);
     let ca = (args.ca_file.clone()).or_else(|| instance.as_ref().and_then(proxy_ca));
-    let pem = ca
-        .as_deref()
-        .map(read_cas)
-        .transpose()?
-        .as_deref()
-        .map(certificates_to_pem);
-
-    let is_known = is_known_by(ca.as_deref());
+    let pem = ca.as_deref().map(read_ca_pem).transpose()?;
+    let chain = instance
+        .as_ref()
+        .and_then(|it| TlsListenerConfig::find_chain(&it.config_dir(), ServerRole::Proxy));
+    let is_known = chain.is_none_or(|chain| is_trusted(&chain, ca.as_deref()).unwrap_or(false));
     if !is_known {
         print_wrapped(
             "warning: ",
@@ -107,13 +92,12 @@ pub fn accept(args: &CustomerAcceptArgs) -> Result {
         .inspect_err(|_| back_up_change(&args.socket, false))?;
     back_up_new_key(&args.socket, "run the same command again")?;
 
-    if let Some((instance, file)) = instance
-        .as_ref()
-        .zip(ca)
-        .filter(|_| is_known && recorded.is_none())
+    if let (Some(instance), Some(file)) = (&instance, ca)
+        && is_known
+        && recorded_ca(instance).is_none()
     {
         // An operator who is not root cannot record it, and passes it again next time.
-        let _ = crate::certificate::record_ca(instance, &file);
+        let _ = record_ca(instance, &file);
     }
 
     let answer = RegistrationAnswer {
@@ -239,8 +223,7 @@ fn register(
 
     // The answer is due whether or not the copy succeeds.
     if let Some(file) = &copy
-        && let Err(error) =
-            files::replace(file, request.to_armour().as_bytes(), FileVisibility::Public)
+        && let Err(error) = write_public(file, request.to_armour())
     {
         let warning =
             format!("cannot save the request for comparison with later requests: {error}");

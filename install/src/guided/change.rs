@@ -20,6 +20,7 @@ use server_support::process::run_blocking;
 use super::answers::{self, ReceivedAnswer};
 use super::{new_keys, suspect_devices};
 use crate::backup;
+use crate::certificate::read_ca_pem;
 use crate::login_selector::LoginSelector;
 use crate::steps::{print_heading, private_copy};
 
@@ -127,11 +128,9 @@ pub(super) fn change(args: &LoginChangeArgs, splitter: &dyn KeySplitter) -> Resu
     }
     let leaving = change.leaving_members(&pinned, &args.remove, &answers)?;
 
-    let in_force = pinned.together.group().map(|group| group.threshold());
-    let parties = pinned
-        .together
-        .group()
-        .map_or(pinned.dtas.len(), |group| group.parties().into());
+    let group = pinned.together.group();
+    let in_force = group.map(|group| group.threshold());
+    let parties = group.map_or(pinned.dtas.len(), |group| group.parties().into());
     let parties = (parties + new.len()).saturating_sub(leaving.len());
     let threshold = args.threshold.or(in_force).unwrap_or(majority(parties));
     let splits = !new.is_empty()
@@ -205,6 +204,14 @@ pub(super) fn majority(parties: usize) -> u8 {
     u8::try_from(parties / 2 + 1).unwrap_or(u8::MAX).max(2)
 }
 
+pub(super) fn check_threshold(given: Option<u8>, answers: &[ReceivedAnswer]) -> Result {
+    let what = "--threshold must be at least 2, and at most the number of answer files";
+    match given {
+        Some(threshold) if !(2..=answers.len()).contains(&threshold.into()) => Err(usage(what)),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn describe_threshold(threshold: u8) -> String {
     format!(
         "Any {threshold} of the D-TAs will be enough to serve the login service, and to impersonate its users."
@@ -213,15 +220,8 @@ pub(super) fn describe_threshold(threshold: u8) -> String {
 
 /// Whether a member's answer has another address, CA or node key than the file `customer`.
 pub(super) fn has_endpoint_changed(customer: &Path, answer: &ReceivedAnswer) -> Result<bool> {
-    let sections = settings::read(customer)?
-        .to_string()
-        .parse::<toml::Table>()
-        .map_err(failed)?;
-    let mut sections = sections["dta"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(toml::Value::as_table);
+    let pins = read_table(customer)?;
+    let mut sections = pins["dta"].as_array().into_iter().flatten();
     let Some(old) = sections
         .find(|it| is_section_of(it.get("authority").and_then(|id| id.as_str()), &answer.dta))
     else {
@@ -230,15 +230,14 @@ pub(super) fn has_endpoint_changed(customer: &Path, answer: &ReceivedAnswer) -> 
 
     let new = answer.answer.table()?;
     let ca_file = old.get("ca_file").and_then(|file| file.as_str());
-    let ca =
-        ca_file.map(|file| crate::certificate::read_cas(&customer.with_file_name("").join(file)));
-    let ca = ca
-        .transpose()?
-        .as_deref()
-        .map(server_support::certificates::certificates_to_pem);
+    let ca = ca_file.map(|file| read_ca_pem(&customer.with_file_name("").join(file)));
 
     let mut keys = ENDPOINT_KEYS.into_iter().filter(|key| *key != "ca_file");
-    Ok(ca != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
+    Ok(ca.transpose()? != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
+}
+
+pub(super) fn read_table(file: &Path) -> Result<toml::Table> {
+    settings::read(file)?.to_string().parse().map_err(failed)
 }
 
 fn is_section_of(authority: Option<&str>, dta: &DtaPins) -> bool {
@@ -249,7 +248,7 @@ fn is_section_of(authority: Option<&str>, dta: &DtaPins) -> bool {
 pub(super) struct MembershipChange<'a> {
     instance: &'a Instance,
     splitter: &'a dyn KeySplitter,
-    config: Config,
+    pub(super) config: Config,
     no_wait: bool,
 }
 
@@ -314,30 +313,22 @@ impl<'a> MembershipChange<'a> {
     fn repin(&self, received: &ReceivedAnswer) -> Result {
         let file = &self.config.customer;
         let directory = self.config.customer.with_file_name("");
-        let new = settings::parse_document(
-            &received
-                .answer
-                .install_section(&directory, &[])?
-                .to_string(),
-        )?;
+        let new = received.answer.install_section(&directory, &[])?;
+        let new = settings::parse_document(&new.to_string())?;
 
         let mut document = settings::read(file)?;
-        let sections = document["dta"]
-            .as_array_of_tables_mut()
+        let sections = document["dta"].as_array_of_tables_mut();
+        let section = sections
             .into_iter()
-            .flat_map(|all| all.iter_mut());
-        let mut sections = sections.filter(|it| {
-            is_section_of(
-                it.get("authority").and_then(|id| id.as_str()),
-                &received.dta,
-            )
-        });
-        let section = sections.next().ok_or_else(|| {
-            failed(format!(
-                "{} has no [[dta]] table for that D-TA",
-                file.display()
-            ))
-        })?;
+            .flat_map(|all| all.iter_mut())
+            .find(|it| {
+                let authority = it.get("authority").and_then(|id| id.as_str());
+                is_section_of(authority, &received.dta)
+            });
+        let Some(section) = section else {
+            let what = format!("{} has no [[dta]] table for that D-TA", file.display());
+            return Err(failed(what));
+        };
 
         for key in ENDPOINT_KEYS {
             match new.get(key) {
@@ -345,7 +336,6 @@ impl<'a> MembershipChange<'a> {
                 None => drop(section.remove(key)),
             }
         }
-        drop(sections);
 
         let text = document.to_string();
         let mut trial =

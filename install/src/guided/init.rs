@@ -101,11 +101,8 @@ pub fn initialise(mut args: GuidedInitArgs) -> Result {
     leftovers::ensure_none(&instance, SetupCommand::GuidedDta)?;
     let init = GuidedInit::new(&instance, &args)?;
 
-    if let Some((wanted, proxy)) = args
-        .dta
-        .public_authority
-        .as_ref()
-        .zip(load_proxy_config(&instance))
+    if let Some(wanted) = &args.dta.public_authority
+        && let Some(proxy) = load_proxy_config(&instance)
         && *wanted != proxy.public_authority
     {
         let what = format!(
@@ -291,22 +288,17 @@ impl<'a> GuidedInit<'a> {
 
     /// Applies the flags to a machine that an earlier run has set up. Returns whether they have changed an initialised one.
     fn apply_flags(&self, is_initialised: bool) -> Result<bool> {
-        let GuidedInitArgs {
-            dta,
-            listener,
-            people,
-            ..
-        } = self.args;
-
-        if is_initialised
-            && (*people != ParticipantArgs::default() || self.args.so_pin_file.is_some())
-        {
+        let args = self.args;
+        let names_people = args.people != ParticipantArgs::default() || args.so_pin_file.is_some();
+        if is_initialised && names_people {
             self.ensure_flags_are_in_force()?;
         }
 
-        let grants_access = !dta.access.is_granted(self.instance)?;
-        dta.apply(self.instance, is_initialised)?;
-        Ok(listener.apply(self.instance, ServerRole::Proxy, is_initialised)? || grants_access)
+        let instance = self.instance;
+        let grants_access = !args.dta.access.is_granted(instance)?;
+        args.dta.apply(instance, is_initialised)?;
+        let has_changed = (args.listener).apply(instance, ServerRole::Proxy, is_initialised)?;
+        Ok(has_changed || grants_access)
     }
 
     /// Compares the flags with the people who hold the D-TA now, whatever its first plan said.
@@ -443,21 +435,13 @@ impl<'a> GuidedInit<'a> {
     }
 
     fn planner(&self) -> CeremonyPlanner<'_> {
-        let GuidedInitArgs {
-            people,
-            holder_keys,
-            passphrase_files,
-            yes,
-            ..
-        } = self.args;
+        let of_new_holders = (self.args.passphrase_files).get(self.args.holder_keys.len()..);
         CeremonyPlanner {
             instance: self.instance,
-            args: people,
+            args: &self.args.people,
             file: &self.plan,
-            passphrases: passphrase_files
-                .get(holder_keys.len()..)
-                .unwrap_or_default(),
-            yes: *yes,
+            passphrases: of_new_holders.unwrap_or_default(),
+            yes: self.args.yes,
             recovery: None,
         }
     }
@@ -489,23 +473,19 @@ impl<'a> GuidedInit<'a> {
             terminal_io::print_line("Testing the HSM, and generating the keys...");
         }
 
-        let (mut keys, mut passphrases): (Vec<_>, Vec<_>) = self.keys.iter().cloned().unzip();
-        if self.is_remote {
-            let (key, passphrase) = self.temporary().key();
-            (keys, passphrases) = (vec![key], vec![passphrase]);
-        }
+        let keys = match self.is_remote {
+            true => &vec![self.temporary().key()],
+            false => &self.keys,
+        };
+        let genesis = run.genesis.as_ref().map(NamedTempFile::path);
         let ceremony = DtaSubprocess::new("ceremony run")?
-            .arg(
-                run.genesis
-                    .as_ref()
-                    .map_or(self.plan.as_path(), NamedTempFile::path),
-            )
+            .arg(genesis.unwrap_or(&self.plan))
             .with("--state-dir", [&self.state_dir])
             .with("--hsm-config", [self.instance.config_file(ServerRole::Hsm)])
             .with("--out", [&self.out])
             .with("--approval", &run.approvals)
-            .with("--holder-key", keys)
-            .with("--passphrase-file", passphrases)
+            .with("--holder-key", keys.iter().map(|(key, _)| key))
+            .with("--passphrase-file", keys.iter().map(|(_, file)| file))
             .with("--so-pin-file", &self.args.so_pin_file);
 
         // What the ceremony says about handing out shares does not apply to the temporary one.

@@ -17,9 +17,11 @@ use serde::{Deserialize, Serialize};
 use wire::keys::SigningKey;
 
 use super::suspect_devices::SuspectDevices;
+use crate::backup::file_name;
 use crate::facts;
 use crate::registration::CustomerRegistrationRequest;
 use crate::setup::key_set;
+use crate::writing::write_public;
 
 const FILE: &str = "new-keys.json";
 /// The signing key that waits for the answers. Its ending keeps it out of backups, whose recovery key may be stolen too.
@@ -152,24 +154,14 @@ impl KeyChangeRecord {
 
     pub(super) fn save(&self, instance: &Instance) -> Result {
         let text = serde_json::to_vec_pretty(self).map_err(failed)?;
-        Ok(files::replace(
-            &instance.etc(FILE),
-            &text,
-            FileVisibility::Public,
-        )?)
+        write_public(&instance.etc(FILE), text)
     }
 
     /// The number of the keys that a `verifier.toml` names.
     pub(super) fn key_number(config: &Config) -> u32 {
-        let share = config
-            .server_share
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy();
-        let number = share
-            .strip_prefix("server-share-")
-            .and_then(|it| it.parse().ok());
-        number.unwrap_or(1)
+        let share = file_name(&config.server_share);
+        let number = share.strip_prefix("server-share-");
+        number.and_then(|it| it.parse().ok()).unwrap_or(1)
     }
 
     /// The request's signing key, while that waits for the answers.

@@ -23,7 +23,7 @@ use std::path::Path;
 
 use base::Result;
 use base::error::conflict;
-use base::files::{self, FileVisibility};
+use base::files;
 use operator_protocol::armour::{ArmourKind, MAX_ARMOUR_LEN};
 
 pub use accept::{CustomerAcceptArgs, accept};
@@ -33,6 +33,7 @@ pub use join::{JoinAndWaitArgs, join};
 pub use key_change_record::untracked_old_customers;
 
 use crate::accept_log::{LoginAcceptLogArgs, accept_for_login};
+use crate::writing::write_public;
 
 /// What a D-TA on SoftHSM2 is good for.
 const TRIAL_WARNING: &str = "SoftHSM2 keeps its keys on the machine's own disk. Use this D-TA for a trial, and not for real users.";
@@ -110,11 +111,7 @@ impl<'a> ArmourOutput<'a> {
 
         // The file may have appeared while a question was open.
         self.ensure_replaceable()?;
-        Ok(files::replace(
-            file,
-            text.as_bytes(),
-            FileVisibility::Public,
-        )?)
+        write_public(file, text)
     }
 }
 

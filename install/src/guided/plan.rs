@@ -168,25 +168,21 @@ impl CeremonyPlanner<'_> {
         let shown = self.file.display();
         self.write_unless_exists()?;
 
-        if let Some(recovery) = self.recovery {
-            check_plan(
-                &PlanFile::read(self.file)?.plan(false)?,
-                recovery.chain.current(),
-            )
-            .map_err(|error| {
-                let remedy = format!(
-                    "{}. To generate a new plan, remove {shown}",
-                    error.remedy().unwrap_or("fix the plan")
-                );
-                error.remedy_is(remedy)
-            })?;
+        let file = PlanFile::read(self.file)?;
+        let plan = file.plan(false)?;
+
+        if let Some(recovery) = self.recovery
+            && let Err(error) = check_plan(&plan, recovery.chain.current())
+        {
+            let fix = error.remedy().unwrap_or("fix the plan");
+            let remedy = format!("{fix}. To generate a new plan, remove {shown}");
+            return Err(error.remedy_is(remedy));
         }
 
-        let file = PlanFile::read(self.file)?;
         terminal_io::mirror_until_prompt(!self.yes);
         print_notices(file.notice().as_slice());
-        ceremony::command::print_checked_plan(self.file, &file.plan(false)?)?;
-        let approvals = self.collect_approvals()?;
+        ceremony::command::print_checked_plan(self.file, &plan)?;
+        let approvals = self.collect_approvals(&plan)?;
 
         let (question, again, for_others) = match self.recovery {
             None => (
@@ -273,9 +269,9 @@ impl CeremonyPlanner<'_> {
     }
 
     /// Refuses to go on until enough approvers have signed.
-    fn collect_approvals(&self) -> Result<Vec<PathBuf>> {
+    fn collect_approvals(&self, plan: &CeremonyPlan) -> Result<Vec<PathBuf>> {
         let mut given = self.args.approvals.clone();
-        if PlanFile::read(self.file)?.plan(false)?.approval.is_none() {
+        if plan.approval.is_none() {
             return match given.is_empty() {
                 true => Ok(given),
                 false => Err(usage(
@@ -321,7 +317,15 @@ impl CeremonyPlanner<'_> {
     fn draft(&self) -> Result<Vec<u8>> {
         let plan = match self.recovery {
             None => self.init_plan_command()?,
-            Some(recovery) => self.recovery_plan_command(recovery)?,
+            Some(RecoveryTarget { backup, chain, .. }) => {
+                let manifest = chain.current();
+                let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());
+                DtaSubprocess::new("ceremony plan")?
+                    .with("--authority", [manifest.authority.as_str()])
+                    .with("--recovers", [backup])
+                    .with("--m", [m.to_string()])
+                    .with("--holder-pub", &self.args.holders)
+            }
         };
 
         let mut approvers = self.args.approvers.clone();
@@ -393,19 +397,6 @@ impl CeremonyPlanner<'_> {
         !self.yes && terminal_io::can_ask()
     }
 
-    fn recovery_plan_command(
-        &self,
-        RecoveryTarget { backup, chain, .. }: RecoveryTarget<'_>,
-    ) -> Result<DtaSubprocess> {
-        let manifest = chain.current();
-        let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());
-        Ok(DtaSubprocess::new("ceremony plan")?
-            .with("--authority", [manifest.authority.as_str()])
-            .with("--recovers", [backup])
-            .with("--m", [m.to_string()])
-            .with("--holder-pub", &self.args.holders))
-    }
-
     fn init_plan_command(&self) -> Result<DtaSubprocess> {
         let args = self.args;
         let mut holders = args.holders.clone();
@@ -433,14 +424,11 @@ impl CeremonyPlanner<'_> {
             domain = self.ask_for_people("recovery holder", 1, true)?;
         }
 
-        let domain_m = (!domain.is_empty()).then(|| {
-            ask_threshold(
-                args.domain_m,
-                domain.len(),
-                "recovery holders are needed to recover it",
-            )
-        });
-        let domain_m = domain_m.transpose()?;
+        let mut domain_m = None;
+        if !domain.is_empty() {
+            let what = "recovery holders are needed to recover it";
+            domain_m = Some(ask_threshold(args.domain_m, domain.len(), what)?);
+        }
 
         Ok(DtaSubprocess::new("ceremony plan")?
             .with("--authority", [&self.instance.name])

@@ -27,6 +27,7 @@ use quorum::ManifestChain;
 use super::plan::CeremonyPlanner;
 use crate::facts;
 use crate::unlock::{ScriptedHolderKey, find_share_file};
+use crate::writing::write_public;
 
 /// The files of the temporary holder.
 pub(super) struct TemporaryHolder<'a> {
@@ -82,7 +83,7 @@ impl TemporaryHolder<'_> {
             token: &plan.token,
         });
         let genesis = genesis.map_err(failed)?;
-        files::replace(&self.plan(), genesis.as_bytes(), FileVisibility::Public)?;
+        write_public(&self.plan(), &genesis)?;
         Ok(genesis)
     }
 
@@ -193,7 +194,7 @@ fn agree_to_plan(planner: &CeremonyPlanner<'_>) -> Result<CeremonyPlan> {
     confirm(planner.yes, Question::Initialise, &declined)?;
 
     let agreed = Handover::agreed_plan_file(planner.instance);
-    files::replace(&agreed, file.text.as_bytes(), FileVisibility::Public)?;
+    write_public(&agreed, file.text.as_bytes())?;
     Ok(plan)
 }
 

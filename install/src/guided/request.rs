@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use base::files::{self, FileVisibility};
 use cli_support::fingerprint::print_hash;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
@@ -25,9 +24,8 @@ use crate::registration::CustomerRegistrationRequest;
 use crate::remove::leftovers::{self, SetupCommand};
 use crate::setup::key_set::OLD_KEYS_FILE;
 use crate::steps;
+use crate::writing::write_public;
 use client::failure;
-
-const DEFAULT_PERMIT_DAYS: u32 = PermitWindow::FOR_NEW_CUSTOMERS.days();
 
 /// Generate a login service's signing key, and print its registration request for the D-TAs.
 ///
@@ -60,16 +58,20 @@ pub struct LoginRequestArgs {
     which: LoginSelector,
 }
 
+impl LoginRequestArgs {
+    fn permit_window(&self, earlier: Option<PermitWindow>) -> Result<PermitWindow> {
+        let given = self.permit_days.map(PermitWindow::new).transpose();
+        let window = given.map_err(usage)?.or(earlier);
+        Ok(window.unwrap_or(PermitWindow::FOR_NEW_CUSTOMERS))
+    }
+}
+
 pub(super) fn request(args: &LoginRequestArgs) -> Result {
     terminal_io::redirect_to_stderr();
     let out = ArmourOutput::new(args.out.as_deref(), ArmourKind::LoginRequest)?;
     if args.new_keys {
-        let instance = args.which.for_change()?;
-        return print_request(
-            &request_new_keys(&instance, args)?,
-            &out,
-            "`dta login change`",
-        );
+        let request = request_new_keys(&args.which.for_change()?, args)?;
+        return print_request(&request, &out, "`dta login change`");
     }
 
     let instance = args.which.for_request(args.issuer.as_ref())?;
@@ -102,13 +104,12 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
     };
     ensure_not_machine_customer(&customer)?;
 
-    let days = (args.permit_days).or(earlier.as_ref().map(|it| it.permit_window_days.days()));
+    let window = earlier.as_ref().map(|it| it.permit_window_days);
     let request = CustomerRegistrationRequest {
         v: FormatVersion1,
         customer,
         issuer,
-        permit_window_days: PermitWindow::new(days.unwrap_or(DEFAULT_PERMIT_DAYS))
-            .map_err(usage)?,
+        permit_window_days: args.permit_window(window)?,
         key: match is_set_up {
             true => key_in_use(&load_pins(&instance)?)?,
             false => load_or_generate_key(&instance)?.verifying_key().to_pem(),
@@ -139,11 +140,7 @@ pub(super) fn request(args: &LoginRequestArgs) -> Result {
         }));
     }
 
-    files::replace(
-        &file,
-        request.to_armour().as_bytes(),
-        FileVisibility::Public,
-    )?;
+    write_public(&file, request.to_armour())?;
 
     let next = match is_set_up {
         true => "`dta login change`, unless you are only raising --permit-days",
@@ -197,13 +194,13 @@ fn request_new_keys(
         None => next_customer_name(&in_use.customer, number_in_use, number)?,
     };
     ensure_not_machine_customer(&customer)?;
-    let days = args.permit_days.unwrap_or(in_use.permit_window_days.days());
+    let permit_window_days = args.permit_window(Some(in_use.permit_window_days))?;
 
     let key = SigningKey::generate(SignatureAlgorithm::Ed25519).map_err(failed)?;
     let request = CustomerRegistrationRequest {
         customer,
         key: key.verifying_key().to_pem(),
-        permit_window_days: PermitWindow::new(days).map_err(usage)?,
+        permit_window_days,
         ..in_use
     };
     Ok(KeyChangeRecord::create(instance, number, request, &key)?.request)
@@ -283,8 +280,7 @@ fn request_from_config(
             .map_or_else(|| default_customer_name(&issuer), Ok)?,
         issuer,
         key: key_in_use(&pins)?,
-        permit_window_days: PermitWindow::new(args.permit_days.unwrap_or(DEFAULT_PERMIT_DAYS))
-            .map_err(usage)?,
+        permit_window_days: args.permit_window(None)?,
     })
 }
 

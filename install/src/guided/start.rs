@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use base::error::{conflict, failed, usage};
-use base::files::{self, FileVisibility};
+use base::error::{conflict, failed};
 use base::{ExitKind, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
@@ -22,7 +21,8 @@ use server_support::backup_stamps::BackupStampFile;
 
 use super::answers::{self, ReceivedAnswer, name_and_address};
 use super::change::{
-    KeySplitter, MembershipChange, describe_threshold, has_endpoint_changed, majority,
+    KeySplitter, MembershipChange, check_threshold, describe_threshold, has_endpoint_changed,
+    majority,
 };
 use crate::backup::{self, CopyToArgs, recovery_key};
 use crate::doctor::FindingLevel;
@@ -33,6 +33,7 @@ use crate::setup::console::{ADMINISTRATORS, ConsoleSetup, ConsoleSetupArgs};
 use crate::setup::login::{self as setup, LoginSetup};
 use crate::setup_args::{ListenArgs, LoginSetupArgs, flag_or_prompt};
 use crate::steps::{self, print_heading};
+use crate::writing::write_public;
 
 const INVITATION_LIFETIME: Seconds = 72 * HOUR;
 const ADMINISTRATOR: RequiredInput = RequiredInput {
@@ -101,11 +102,7 @@ pub(super) fn start(args: &mut LoginStartArgs, splitter: &dyn KeySplitter) -> Re
     let answers = answers::read(&instance, &args.answers)?;
 
     setup::ensure_several_dtas(answers.len(), args.single_dta)?;
-    if (args.threshold).is_some_and(|threshold| !(2..=answers.len()).contains(&threshold.into())) {
-        return Err(usage(
-            "--threshold must be at least 2, and at most the number of answer files",
-        ));
-    }
+    check_threshold(args.threshold, &answers)?;
 
     if args.recovery_key.is_none() && !recovery_key::is_configured(&instance) {
         recovery_key::ensure_absent_or_own(&instance, &usual_recovery_key(&instance))?;
@@ -162,27 +159,20 @@ pub(super) fn start(args: &mut LoginStartArgs, splitter: &dyn KeySplitter) -> Re
     changed |= args.copy.apply(&instance, InstanceKind::Login)?;
 
     print_heading(3, 4, "the services");
-    let units = [
-        InstanceKind::Login.systemd_target(&instance.name),
-        instance.unit(ServerRole::Console),
-    ];
+    let target = InstanceKind::Login.systemd_target(&instance.name);
+    let console = instance.unit(ServerRole::Console);
     let roles = InstanceKind::Login.roles();
-    let units = [units[0].as_str(), &units[1]];
-    changed |= steps::start_services(&instance, &units, &roles, || {
-        steps::is_login_ready(&instance)
-    })?;
+    let is_ready = || steps::is_login_ready(&instance);
+    changed |= steps::start_services(&instance, &[&target, &console], &roles, is_ready)?;
 
     changed |= backup::back_up_new_instance(&instance, InstanceKind::Login, false)?;
     steps::run_doctor(&instance, &[FindingLevel::Warn, FindingLevel::Fail])?;
 
-    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    changed |= form_group(
-        &MembershipChange::new(&instance, splitter, args.no_wait)?,
-        args,
-    )?;
+    let membership = MembershipChange::new(&instance, splitter, args.no_wait)?;
+    changed |= form_group(&membership, args)?;
 
     print_heading(4, 4, "the first administrator");
-    let first = invite_first_admin(&config, admin.clone(), args.keep_invitation)?;
+    let first = invite_first_admin(&membership.config, admin.clone(), args.keep_invitation)?;
     steps::print_step_log_location();
     backup::print_what_to_keep(&instance, InstanceKind::Login);
     steps::print_remaining_steps(&instance);
@@ -308,10 +298,9 @@ fn form_group(change: &MembershipChange<'_>, args: &LoginStartArgs) -> Result<bo
 
 fn ask_for_admin(given: Option<String>) -> Result<String> {
     let prompt = "user name of the first administrator: ";
-    flag_or_prompt(given, prompt, ADMINISTRATOR, |text| {
-        Some(text.to_owned())
-            .filter(|it| !it.is_empty())
-            .ok_or("type a name".to_owned())
+    flag_or_prompt(given, prompt, ADMINISTRATOR, |text| match text {
+        "" => Err("type a name".to_owned()),
+        _ => Ok(text.to_owned()),
     })
 }
 
@@ -325,7 +314,7 @@ fn write_customer(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
         names.extend(table["name"].as_str().map(str::to_owned));
         if let Some(ca) = &answer.ca {
             let file = setup::ca_file_name(at + 1);
-            files::replace(&instance.etc(&file), ca.as_bytes(), FileVisibility::Public)?;
+            write_public(&instance.etc(&file), ca)?;
             table.insert("ca_file".into(), file.into());
         }
         tables.push(table);
@@ -335,12 +324,7 @@ fn write_customer(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
         ("key_file".to_owned(), "customer.key".into()),
         ("dta".to_owned(), tables.into()),
     ]);
-    let path = instance.etc("customer.toml");
-    Ok(files::replace(
-        &path,
-        file.to_string().as_bytes(),
-        FileVisibility::Public,
-    )?)
+    write_public(&instance.etc("customer.toml"), file.to_string())
 }
 
 /// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
@@ -468,9 +452,7 @@ fn print_summary(
     if is_json() {
         let invitation = match first {
             FirstAdminOutcome::Invited { url, .. } => Some(url),
-            FirstAdminOutcome::Waiting(_)
-            | FirstAdminOutcome::Enrolled(_)
-            | FirstAdminOutcome::NobodyInvited => None,
+            _ => None,
         };
         return print_json(
             &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation, "changed": changed }),

@@ -26,7 +26,7 @@ pub(super) fn parse_past_time(text: &str) -> Result<Seconds, &'static str> {
 }
 
 /// The earliest time at which the theft may have happened.
-pub(super) fn ask_theft_time(args: &LoginChangeArgs) -> Result<Seconds> {
+fn ask_theft_time(args: &LoginChangeArgs) -> Result<Seconds> {
     if let Some(since) = args.since {
         return Ok(since);
     }
@@ -49,64 +49,6 @@ pub(super) fn ask_theft_time(args: &LoginChangeArgs) -> Result<Seconds> {
     }
 }
 
-/// The clean-up of `dta login clean`. An attacker who took the keys from a machine also had its portal.
-pub(super) struct BreakInCleanup<'a> {
-    config: &'a Config,
-    since: Seconds,
-    /// `None` for the moment of the clean-up.
-    until: Option<Seconds>,
-}
-
-impl<'a> BreakInCleanup<'a> {
-    /// `None` if the operator rules out a break-in.
-    pub(super) fn new(
-        args: &LoginChangeArgs,
-        suspects: &SuspectDevices<'a>,
-        until: Option<Seconds>,
-    ) -> Option<Self> {
-        (!args.no_break_in).then_some(Self {
-            config: suspects.config,
-            since: suspects.since,
-            until,
-        })
-    }
-
-    /// Shows what [`Self::run`] would do.
-    pub(super) fn preview(&self) -> Result {
-        print_devices(&self.clean(true)?, "used", self.since, "will be revoked");
-        print_wrapped(
-            "note: ",
-            "an attacker on a machine of the login service may have captured the PIN of each device that was used. \
-             If you are sure that nobody was on one, pass --stolen --no-break-in, and those devices are kept.",
-        );
-
-        let status = call_verifier(self.config, &LoginOperatorRequest::Status)?;
-        if let Some(warning) = status_text::lost_events_warning(&status, self.since) {
-            print_wrapped("warning: ", &warning);
-        }
-        Ok(())
-    }
-
-    pub(super) fn run(&self) -> Result {
-        print_devices(&self.clean(false)?, "used", self.since, "are revoked");
-        print_wrapped(
-            "Next: ",
-            "once the keys are changed, undo what the attacker has granted, give the applications new secrets, and \
-             invite those users again (docs/guide/login/break-in.md, from step 5).",
-        );
-        Ok(())
-    }
-
-    fn clean(&self, dry_run: bool) -> Result<Vec<UserView>> {
-        let request = LoginOperatorRequest::Clean {
-            from: self.since,
-            to: self.until.unwrap_or_else(now).max(self.since),
-            dry_run,
-        };
-        call_verifier(self.config, &request)
-    }
-}
-
 /// The devices that were added under the stolen keys since the theft, and those that descend from them.
 pub(super) struct SuspectDevices<'a> {
     pub(super) config: &'a Config,
@@ -116,11 +58,63 @@ pub(super) struct SuspectDevices<'a> {
     pub(super) has_new_keys: bool,
 }
 
-impl SuspectDevices<'_> {
-    /// Shows what [`Self::revoke`] would do.
-    pub(super) fn preview(&self) -> Result {
-        print_devices(&self.owners()?, "added", self.since, "will be revoked");
+impl<'a> SuspectDevices<'a> {
+    /// Asks when the theft may have happened, and shows what [`Self::revoke`] and [`Self::clean_up`] would do.
+    pub(super) fn preview(
+        config: &'a Config,
+        args: &LoginChangeArgs,
+        has_new_keys: bool,
+        until: Option<Seconds>,
+    ) -> Result<Self> {
+        let since = ask_theft_time(args)?;
+        let suspects = Self {
+            config,
+            since,
+            has_new_keys,
+        };
+        print_devices(&suspects.owners()?, "added", since, "will be revoked");
+        if args.no_break_in {
+            return Ok(suspects);
+        }
+
+        let used = suspects.clean(until, true)?;
+        print_devices(&used, "used", since, "will be revoked");
+        print_wrapped(
+            "note: ",
+            "an attacker on a machine of the login service may have captured the PIN of each device that was used. \
+             If you are sure that nobody was on one, pass --stolen --no-break-in, and those devices are kept.",
+        );
+
+        let status = call_verifier(config, &LoginOperatorRequest::Status)?;
+        if let Some(warning) = status_text::lost_events_warning(&status, since) {
+            print_wrapped("warning: ", &warning);
+        }
+        Ok(suspects)
+    }
+
+    /// The clean-up of `dta login clean`, unless the operator rules out a break-in. An attacker who took the keys from a
+    /// machine also had its portal. `until` is `None` for the present moment.
+    pub(super) fn clean_up(&self, args: &LoginChangeArgs, until: Option<Seconds>) -> Result {
+        if args.no_break_in {
+            return Ok(());
+        }
+        let used = self.clean(until, false)?;
+        print_devices(&used, "used", self.since, "are revoked");
+        print_wrapped(
+            "Next: ",
+            "once the keys are changed, undo what the attacker has granted, give the applications new secrets, and \
+             invite those users again (docs/guide/login/break-in.md, from step 5).",
+        );
         Ok(())
+    }
+
+    fn clean(&self, until: Option<Seconds>, dry_run: bool) -> Result<Vec<UserView>> {
+        let request = LoginOperatorRequest::Clean {
+            from: self.since,
+            to: until.unwrap_or_else(now).max(self.since),
+            dry_run,
+        };
+        call_verifier(self.config, &request)
     }
 
     pub(super) fn revoke(&self) -> Result {

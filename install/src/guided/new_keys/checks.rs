@@ -14,7 +14,7 @@ use super::REQUEST_COMMAND;
 use crate::backup::recovery_key;
 use crate::facts;
 use crate::guided::answers::ReceivedAnswer;
-use crate::guided::change::LoginChangeArgs;
+use crate::guided::change::{LoginChangeArgs, check_threshold};
 use crate::guided::key_change_record::KeyChangeRecord;
 
 /// A change of keys that has passed all checks, and that the operator has yet to confirm.
@@ -41,14 +41,11 @@ pub(super) fn check_key_change(
     let key = usable_key(instance, key_change, status)?;
     ensure_ready_for_key_change(status, is_stolen)?;
     ensure_new_customers(config, pinned, answers)?;
-    let threshold = validate_membership(pinned, answers, args)?;
-    let recovery_key = new_recovery_key(instance, key_change, args, is_stolen)?;
-
     Ok(CheckedKeyChange {
         key,
         is_stolen,
-        threshold,
-        recovery_key,
+        threshold: validate_membership(pinned, answers, args)?,
+        recovery_key: new_recovery_key(instance, key_change, args, is_stolen)?,
     })
 }
 
@@ -120,21 +117,16 @@ fn ensure_new_customers(
     pinned: &client::Config,
     answers: &[ReceivedAnswer],
 ) -> Result {
-    let earlier = config
-        .previous
-        .as_ref()
-        .and_then(|old| client::Config::load(&old.customer).ok());
-    let old = || {
-        pinned
-            .dtas
-            .iter()
-            .chain(earlier.iter().flat_map(|it| &it.dtas))
-    };
+    let previous = config.previous.as_ref();
+    let earlier = previous.and_then(|old| client::Config::load(&old.customer).ok());
+    let mut old = Vec::from_iter(&pinned.dtas);
+    old.extend(earlier.iter().flat_map(|it| &it.dtas));
 
     for ReceivedAnswer { file, dta, .. } in answers {
-        let has_old_name =
-            old().any(|one| one.authority == dta.authority && one.customer == dta.customer);
-        let mut old_keys = old().flat_map(|one| one.keys.values());
+        let has_old_name = old
+            .iter()
+            .any(|one| one.authority == dta.authority && one.customer == dta.customer);
+        let mut old_keys = old.iter().flat_map(|one| one.keys.values());
         if has_old_name || old_keys.any(|old| dta.keys.values().any(|new| new == old)) {
             return Err(refused(format!(
                 "{} refers to the old customer account or one of its master keys",
@@ -154,14 +146,11 @@ fn validate_membership(
     args: &LoginChangeArgs,
 ) -> Result<Option<u8>> {
     let group = pinned.together.group();
-    if let Some(name) = args
-        .remove
-        .iter()
-        .find(|name| pinned.dtas.iter().all(|dta| dta.name != **name))
-    {
-        return Err(usage(format!(
-            "--remove: {name:?} is not a D-TA of this login service"
-        )));
+    for name in &args.remove {
+        if pinned.dtas.iter().all(|dta| dta.name != *name) {
+            let what = format!("--remove: {name:?} is not a D-TA of this login service");
+            return Err(usage(what));
+        }
     }
 
     let answering = Vec::from_iter(
@@ -211,14 +200,7 @@ fn validate_membership(
         .remedy_is("have another D-TA accept the request, and pass its answer file too"));
     }
 
-    if args
-        .threshold
-        .is_some_and(|it| !(2..=answers.len()).contains(&it.into()))
-    {
-        return Err(usage(
-            "--threshold must be at least 2, and at most the number of answer files",
-        ));
-    }
+    check_threshold(args.threshold, answers)?;
     Ok(args.threshold.or(in_force))
 }
 

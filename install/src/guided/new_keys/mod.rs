@@ -12,7 +12,7 @@ mod progress;
 mod screens;
 
 use base::error::{conflict, failed, waiting};
-use base::files::{self, FileVisibility, low_level};
+use base::files::low_level;
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::create_error;
@@ -28,7 +28,7 @@ use server_support::process::run_blocking;
 use wire::api::CustomerStatus;
 
 use self::checks::{CheckedKeyChange, check_key_change};
-use self::key_set_builder::KeySetBuilder;
+
 pub(super) use self::other_machine::take_from;
 use self::progress::{KeyChangeFacts, KeyChangeStep};
 use self::screens::{print_consequences, print_next_steps, print_summary};
@@ -37,13 +37,14 @@ use super::change::{KeySplitter, LoginChangeArgs, MembershipChange};
 use super::key_change_record::{
     ConfirmedKeyChange, KeyChangeRecord, PENDING_KEY_FILE, UnsuspendedCustomer,
 };
-use super::suspect_devices::{self, BreakInCleanup, SuspectDevices};
+use super::suspect_devices::SuspectDevices;
 use crate::backup::{self, recovery_key};
 use crate::facts;
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::RegistrationAnswer;
 use crate::setup::key_set::{self, OLD_KEYS_FILE};
 use crate::steps::{self, print_heading};
+use crate::writing::write_public;
 
 const REQUEST_COMMAND: &str = "dta login request --new-keys";
 const DAYS_TO_MOVE: u32 = 30;
@@ -79,16 +80,14 @@ pub(super) fn is_meant(instance: &Instance, args: &LoginChangeArgs) -> Result<bo
 
 /// A hash of what the command asks for, and whether one of its answers is to the request for new keys.
 fn hash_command(args: &LoginChangeArgs, key_change: &KeyChangeRecord) -> Result<(Hash, bool)> {
-    let answers = args
-        .answers
-        .iter()
-        .map(|file| steps::read_armoured(file, RegistrationAnswer::from_armour));
-    let answers = answers.collect::<Result<Vec<_>>>()?;
-    let answers_request = answers
-        .iter()
-        .any(|one| one.request == key_change.request.hash());
+    let mut hashes = Vec::new();
+    let mut answers_request = false;
+    for file in &args.answers {
+        let answer = steps::read_armoured(file, RegistrationAnswer::from_armour)?;
+        answers_request |= answer.request == key_change.request.hash();
+        hashes.push(answer.hash().to_string());
+    }
 
-    let mut hashes = Vec::from_iter(answers.iter().map(|one| one.hash().to_string()));
     hashes.sort();
     let command = serde_json::json!([hashes, args.remove, args.threshold]).to_string();
     Ok((base::sha256(command.as_bytes()), answers_request))
@@ -197,12 +196,7 @@ fn tidy_files(
     key_set::finalise(instance)?;
     // After the change, the login may have asked for more days of permits.
     if !agreed.is_finished {
-        let request = record.request.to_armour();
-        files::replace(
-            &instance.etc(REQUEST_FILE),
-            request.as_bytes(),
-            FileVisibility::Public,
-        )?;
+        write_public(&instance.etc(REQUEST_FILE), record.request.to_armour())?;
     }
     let pending = instance.etc(PENDING_KEY_FILE);
     low_level::remove_if_exists(&pending).map_err(create_error(&pending))
@@ -231,15 +225,7 @@ fn revoke_after_the_change(
 ) -> Result {
     call_verifier::<()>(config, &LoginOperatorRequest::Reload)?;
     terminal_io::mirror_until_prompt(!args.yes);
-    let suspects = SuspectDevices {
-        config,
-        since: suspect_devices::ask_theft_time(args)?,
-        has_new_keys: true,
-    };
-    let cleanup = BreakInCleanup::new(args, &suspects, agreed.agreed_at);
-
-    suspects.preview()?;
-    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
+    let suspects = SuspectDevices::preview(config, args, true, agreed.agreed_at)?;
     confirm(
         args.yes,
         Question::RevokeSuspectDevices,
@@ -247,7 +233,7 @@ fn revoke_after_the_change(
     )?;
 
     agreed.stolen_since = Some(suspects.since);
-    cleanup.iter().try_for_each(BreakInCleanup::run)
+    suspects.clean_up(args, agreed.agreed_at)
 }
 
 fn switch_keys(
@@ -277,19 +263,8 @@ fn switch_keys(
     print_consequences(config, &status, is_stolen, threshold);
     print_wrapped("note: ", &key_change.key_age_note(instance));
 
-    let stolen_since = is_stolen
-        .then(|| suspect_devices::ask_theft_time(args))
-        .transpose()?;
-    let suspects = stolen_since.map(|since| SuspectDevices {
-        config,
-        since,
-        has_new_keys: false,
-    });
-    let cleanup = suspects
-        .as_ref()
-        .and_then(|suspects| BreakInCleanup::new(args, suspects, None));
-    suspects.iter().try_for_each(SuspectDevices::preview)?;
-    cleanup.iter().try_for_each(BreakInCleanup::preview)?;
+    let preview = || SuspectDevices::preview(config, args, false, None);
+    let suspects = is_stolen.then(preview).transpose()?;
     confirm(
         args.yes,
         Question::ReplaceKeys,
@@ -304,18 +279,13 @@ fn switch_keys(
     };
     call_verifier::<()>(config, &expect_key)?;
 
-    let keys = KeySetBuilder {
-        instance,
-        config,
-        number: key_change.number,
-    };
-    let keys = keys.build(key, &pinned, &answers, is_stolen)?;
+    let number = key_change.number;
+    let keys = key_set_builder::build(instance, config, number, key, &pinned, &answers, is_stolen)?;
 
     let mut to_suspend = find_unsuspended(pinned, &answers)?;
-    if let Some(miracl) = config
-        .stock_customer
-        .as_ref()
-        .filter(|_| is_stolen && config.stock_clients)
+    if is_stolen
+        && config.stock_clients
+        && let Some(miracl) = &config.stock_customer
     {
         let miracl = client::Config::load(miracl).map_err(failure::from_config_error)?;
         to_suspend.extend(find_unsuspended(miracl, &answers)?);
@@ -325,15 +295,17 @@ fn switch_keys(
         command: hash_command(args, key_change)?.0,
         threshold,
         to_suspend,
-        stolen_since,
+        stolen_since: suspects.as_ref().map(|it| it.since),
         agreed_at: Some(now()),
         is_finished: false,
     };
     key_change.agree(instance, &agreed)?;
 
     // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
-    cleanup.iter().try_for_each(BreakInCleanup::run)?;
-    suspects.iter().try_for_each(SuspectDevices::revoke)?;
+    if let Some(suspects) = &suspects {
+        suspects.clean_up(args, None)?;
+        suspects.revoke()?;
+    }
 
     // A timer may back the new keys up as soon as they are here.
     if let Some(file) = recovery_key {
@@ -376,10 +348,7 @@ fn find_unsuspended(
                 .and_then(|mut replies| replies.pop()?.1.customer);
         }
 
-        if account
-            .as_ref()
-            .is_none_or(|it| it.status != CustomerStatus::Suspended)
-        {
+        if account.as_ref().map(|it| &it.status) != Some(&CustomerStatus::Suspended) {
             let was_served = account.is_some();
             let customer = dta.customer.or(account.map(|it| it.id));
             serving.push(UnsuspendedCustomer {

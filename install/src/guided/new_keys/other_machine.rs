@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base::Result;
 use base::error::refused;
-use base::files::{self, FileVisibility};
+use base::files;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
@@ -18,6 +18,7 @@ use crate::login_selector::REQUEST_FILE;
 use crate::setup::join::read_key_set;
 use crate::setup::key_set;
 use crate::steps;
+use crate::writing::write_public;
 
 /// Installs the keys in `first`, a copy of the first machine's directory. This machine's verifier may be stopped.
 pub(in crate::guided) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> Result {
@@ -37,11 +38,7 @@ pub(in crate::guided) fn take_from(instance: &Instance, first: &Path, is_agreed:
     }
     keys.install(instance)?;
     if let Ok(request) = files::read(&first.join(REQUEST_FILE), base::text::MAX_FILE_LEN) {
-        files::replace(
-            &instance.etc(REQUEST_FILE),
-            &request,
-            FileVisibility::Public,
-        )?;
+        write_public(&instance.etc(REQUEST_FILE), &request)?;
     }
     key_set::delete_old(instance)?;
 
