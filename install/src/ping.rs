@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::Result;
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::output::{is_json, print_json};
-use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, ServerRole};
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole};
 use login_server::{portal, verifier};
 use server_support::config::load;
 
@@ -36,43 +36,25 @@ pub struct PingArgs {
     config: Option<PathBuf>,
 }
 
-impl PingArgs {
-    /// Unless a flag says otherwise, the file that the process itself reads by default comes first.
-    fn config_file(&self) -> Result<PathBuf> {
-        let Self {
-            role,
-            ref instance,
-            ref config,
-        } = *self;
-        if let Some(file) = config {
-            return Ok(file.clone());
-        }
+/// Unless a flag says otherwise, the file that the process itself reads by default comes first.
+fn find_config(role: ServerRole, args: &InstanceArgs) -> Result<PathBuf> {
+    let is_login = InstanceKind::Login.roles().contains(&role);
+    let usual = Instance::at(if is_login { "login" } else { "" }, &args.root);
 
-        let usual = match role {
-            ServerRole::Verifier | ServerRole::Portal | ServerRole::Console => {
-                Instance::at("login", &instance.root)
-            }
-            ServerRole::Hsm | ServerRole::Authority | ServerRole::Proxy => {
-                Instance::at("", &instance.root)
-            }
-        };
-        let is_candidate = |instance: &Instance| instance.has_role(role);
-        let is_anywhere = Instance::candidates(&instance.root)
-            .unwrap_or_default()
-            .iter()
-            .any(is_candidate);
-        if instance.name.is_none() && (is_candidate(&usual) || !is_anywhere) {
-            return Ok(usual.config_file(role));
-        }
-        Ok(instance
-            .find_among("instance", is_candidate)?
-            .config_file(role))
+    let is_candidate = |instance: &Instance| instance.has_role(role);
+    let all = Instance::candidates(&args.root).unwrap_or_default();
+    if args.name.is_none() && (is_candidate(&usual) || !all.iter().any(is_candidate)) {
+        return Ok(usual.config_file(role));
     }
+    Ok(args.find_among("instance", is_candidate)?.config_file(role))
 }
 
 pub fn ping(args: &PingArgs) -> Result {
     let role = args.role;
-    let path = args.config_file()?;
+    let path = match &args.config {
+        Some(file) => file.clone(),
+        None => find_config(role, &args.instance)?,
+    };
 
     match role {
         ServerRole::Hsm => drop(

@@ -10,7 +10,7 @@ use cli_support::confirmation::{Question, confirm};
 use cli_support::operator_client::{OperatorSocketArgs, login_uid};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_diagnostic, print_wrapped};
-use cli_support::{InstanceKind, ServerRole};
+use cli_support::{Instance, InstanceKind, ServerRole};
 use hsm::{HsmClient, HsmError};
 use operator_protocol::operator::{HsmOwnershipReclaimReply, OperatorOp};
 use server_support::file_ownership::ChownOnDrop;
@@ -42,18 +42,12 @@ pub fn reclaim(args: &HsmReclaimArgs) -> Result {
     };
     let is_running = UnixStream::connect(&socket).is_ok();
     let socket = OperatorSocketArgs::from_path(socket);
-    let stopped = match &args.config {
+    let config_of = |instance: Instance| instance.config_file(ServerRole::Authority);
+    let stopped = match (&args.config, args.socket.direct_path()) {
         _ if is_running => None,
-        Some(file) => Some(file.clone()),
-        None if args.socket.direct_path().is_none() => Some(
-            args.socket
-                .instance
-                .find(InstanceKind::Dta)?
-                .config_file(ServerRole::Authority),
-        ),
-        None => socket
-            .instance()?
-            .map(|instance| instance.config_file(ServerRole::Authority)),
+        (Some(file), _) => Some(file.clone()),
+        (None, None) => Some(config_of(args.socket.instance.find(InstanceKind::Dta)?)),
+        (None, Some(_)) => socket.instance()?.map(config_of),
     };
 
     terminal_io::mirror_until_prompt(!args.yes);
@@ -93,7 +87,7 @@ fn reclaim_stopped(file: &Path) -> Result<HsmOwnershipReclaimReply> {
     let _state = ChownOnDrop::for_entries(&config.state_dir, &STATE_ENTRIES);
 
     // The HSM's process has often stopped with the authority.
-    let hsm_config = match cli_support::Instance::from_config_file(file) {
+    let hsm_config = match Instance::from_config_file(file) {
         Some(instance) => instance.active_hsm_instance()?.config_file(ServerRole::Hsm),
         None => file.with_file_name("hsm.toml"),
     };

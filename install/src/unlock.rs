@@ -63,13 +63,11 @@ impl GuidedUnlock<'_> {
             }
 
             // `dta restore` has asked whether this machine may take the HSM.
-            let confirmed = if status.restored_from.is_some() {
-                " --confirmed"
-            } else {
-                ""
-            };
-            let unlock = DtaSubprocess::new(&format!("unlock --no-wait{confirmed}"))?
-                .with("--socket", [self.socket.path()?]);
+            let mut unlock = DtaSubprocess::new("unlock --no-wait")?;
+            if status.restored_from.is_some() {
+                unlock = unlock.arg("--confirmed");
+            }
+            let unlock = unlock.with("--socket", [self.socket.path()?]);
 
             let with_share =
                 |one: &ScriptedHolderKey| Some((one.clone(), self.awaited_share(&status, &one.0)?));

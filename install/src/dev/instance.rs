@@ -56,7 +56,7 @@ impl DevInstance {
             1 => top.to_owned(),
             _ => top.join(number.to_string()),
         };
-        files::create_directories(&directory).map_err(Error::from)?;
+        files::create_directories(&directory)?;
 
         let reserved = reserve_port()
             .map_err(|error| failed(error).context(format!("cannot listen on {HOST}")))?;
@@ -194,7 +194,7 @@ impl DevInstance {
         }
 
         text.extend(self.run(processes, &add)?);
-        Ok(files::replace(&config, &text, FileVisibility::Secret).map_err(Error::from)?)
+        Ok(files::replace(&config, &text, FileVisibility::Secret)?)
     }
 
     /// Starts a server, and waits until it `is_ready`.

@@ -94,7 +94,7 @@ pub fn remove(args: &RemoveArgs) -> Result {
         steps::run_checked(Command::new("systemctl").arg("daemon-reload"))?;
         processes::forget_failed_units(&instance)?;
     }
-    print_outcome(&outcome)
+    output::print(&outcome, print_outcome)
 }
 
 fn confirm_removal(instance: &Instance, paths: &[PathBuf], is_given: bool) -> Result {
@@ -181,11 +181,7 @@ fn start_commands(instance: &Instance, removed: &Instance) -> Vec<String> {
     commands
 }
 
-fn print_outcome(outcome: &RemovalOutcome) -> Result {
-    if output::is_json() {
-        return output::print_json(outcome);
-    }
-
+fn print_outcome(outcome: &RemovalOutcome) {
     print_line(&format!(
         "\n{} is removed. Its files, with any secrets, are now:",
         outcome.name
@@ -203,7 +199,6 @@ fn print_outcome(outcome: &RemovalOutcome) -> Result {
     for text in &outcome.remains {
         print_wrapped("  - ", text);
     }
-    Ok(())
 }
 
 fn unknown_name_error(instance: &Instance) -> Error {
