@@ -8,17 +8,13 @@ use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+pub(crate) use base::files::exists;
 use base::{Result, files};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::{Instance, InstanceKind};
 use operator_protocol::operator::StatusReport;
 use quorum::ManifestChain;
 use state::{StateDir, StateError};
-
-/// Whether `path` leads to anything. A broken link does not.
-pub(crate) fn exists(path: &Path) -> Result<bool> {
-    Ok(files::exists(path)?)
-}
 
 pub(crate) fn is_file(path: &Path) -> Result<bool> {
     Ok(metadata(path)?.is_some_and(|found| found.is_file()))

@@ -272,7 +272,9 @@ impl<'a> InstanceRestore<'a> {
     fn was_set_up(&self) -> Result<bool> {
         match self.intent() {
             Some(intent) => Ok(intent.was_set_up),
-            None => facts::exists(&self.instance.config_file(self.source.kind.role())),
+            None => Ok(facts::exists(
+                &self.instance.config_file(self.source.kind.role()),
+            )?),
         }
     }
 
@@ -286,7 +288,7 @@ impl<'a> InstanceRestore<'a> {
     /// Whether this machine's own folder has the backup.
     fn is_in_local_folder(&self) -> Result<bool> {
         let own = self.instance.backup_folder(self.source.kind);
-        facts::exists(&own.join(self.source.name()))
+        Ok(facts::exists(&own.join(self.source.name()))?)
     }
 
     /// The instance's files that are on this machine already, with other content than the backup's.
