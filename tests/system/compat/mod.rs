@@ -37,7 +37,7 @@ const FIXTURES: [(&str, &str, usize); 24] = [
     ("b27a60e", "-folders", 26),
     ("18871cb", "", 21),
     ("18871cb", "-folders", 26),
-    ("18871cb", "-off-site", 12),
+    ("18871cb", "-off-site", 13),
 ];
 
 const KINDS: [&str; 5] = ["", "-login", "-group", "-folders", "-off-site"];

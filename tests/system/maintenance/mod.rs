@@ -229,6 +229,9 @@ impl DeployedMachine {
     /// Destroys the machine, but saves all that a restore needs in `../NAME-kept`. `lives` tests what people really keep.
     fn lose(mut self) {
         let name = self.name.clone();
+        if name != "login" {
+            self.note_authority_id();
+        }
         self.sh(&format!(
             "rm -rf ../{name}-kept; mkdir ../{name}-kept; cp -a var/backups/*/{name} ../{name}-kept/folder
              [ {name} = login ] || cp -a var/lib/dta-hsm etc/dta/{name}/pin etc/dta/{name}/tls.key ../{name}-kept"

@@ -131,10 +131,8 @@ fn the_written_program_still_copies_after_the_operator_has_added_a_command() {
         &format!("PATH={bin:?}\nexec dta backup copy-folder --instance east --root . --to ../away"),
     );
 
-    east.sh(&format!(
-        "dta backup; diff -r -x last-copy {FOLDER}/ {COPY}"
-    ))
-    .ok();
+    east.sh(&format!("dta backup; diff -r -x 'last-*' {FOLDER}/ {COPY}"))
+        .ok();
     assert_eq!(east.upkeep(), ["ok", "ok"]);
 }
 

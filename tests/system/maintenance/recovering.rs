@@ -162,6 +162,7 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
         "{found}; dta backup --out single; dta backup --root ."
     ))
     .ok();
+    east.note_authority_id();
     east.servers.clear();
 
     let spare = world.machine("spare", "east");

@@ -1050,7 +1050,7 @@ fn a_folder_whose_state_or_log_was_changed_is_refused_although_its_checksums_fit
                hash() {{ sha256sum <$1 | cut -c -64; }}
                sed -E "3d; s/{old}/{new}/g; s/(\"config\":\")[0-9a-f]*/\1$(hash ${{index%index}}config)/" $index >body
                {{ cat body; hash body; }} >$index
-               for piece in $(ls copy/pieces/*{old} 2>/dev/null); do cp $piece ${{piece%{old}}}{new}; done
+               for piece in $(ls copy/pieces/*{old} 2>/dev/null); do cp $piece piece; mv piece ${{piece%{old}}}{new}; done
                dta restore copy --check --without-hsm --root ."#
         ))
     };

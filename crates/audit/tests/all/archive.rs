@@ -371,7 +371,7 @@ fn a_shard_is_removed_although_a_full_disk_has_kept_later_tiles_from_being_writt
     }
     let archived = run(&fixture, &to, later()).unwrap();
     assert!(archived.iter().all(|shard| shard.removed));
-    drop(fixture.open_settled());
+    drop(fixture.after_retention().open_settled());
 }
 
 #[test]

@@ -183,6 +183,13 @@ impl LogFixture {
         fixture
     }
 
+    /// Sets the clock to a time at which the log opens without its present closed shards.
+    pub fn after_retention(mut self) -> Self {
+        let days = audit::SHARD_RETENTION_DAYS + 1;
+        self.options.clock = ManualClock::at((base::time::unix_seconds() + days * 86_400) * 1_000);
+        self
+    }
+
     /// Opens the log and waits for its tiles, so that nothing repairs a tile that the test changes.
     pub fn open_settled(&self) -> AuditLog {
         let (log, _) = self.open().unwrap();

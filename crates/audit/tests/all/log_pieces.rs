@@ -102,6 +102,7 @@ fn a_growing_log_is_stored_once_and_goes_on_from_its_pieces_without_the_archive(
     let archive = copy.root.path().join("archive");
     assert_eq!(pieces.unpack_archive(store, &archive).unwrap(), [0, 700]);
 
+    let copy = copy.after_retention();
     let log = copy.open_settled();
     append_up_to(&log, 1_300);
     copy.checkpoint(&log);
@@ -112,7 +113,8 @@ fn a_growing_log_is_stored_once_and_goes_on_from_its_pieces_without_the_archive(
 #[test]
 fn a_forked_or_shorter_log_gets_pieces_of_its_own() {
     let store = tempfile::tempdir().unwrap();
-    let earlier = capture(&LogFixture::short(), None, store.path()).unwrap();
+    let original = LogFixture::short();
+    let earlier = capture(&original, None, store.path()).unwrap();
     for log in [LogFixture::short_fork(), LogFixture::filled(3, 0)] {
         assert_eq!(
             capture(&log, Some(&earlier), store.path()).unwrap().name,
@@ -120,7 +122,7 @@ fn a_forked_or_shorter_log_gets_pieces_of_its_own() {
         );
     }
     let copy = unpacked(&earlier, store.path());
-    assert_eq!(entries(&copy.dir()), entries(&LogFixture::short().dir()));
+    assert_eq!(entries(&copy.dir()), entries(&original.dir()));
 }
 
 #[test]
