@@ -17,7 +17,7 @@ use crate::instances::guided_setup::WAITING;
 
 /// Parts of the paths whose writes count towards a kill: the machine's files, the operator's, and the off-site disk's.
 const KILL_PLACES: &str = "/live/var/:/live/etc/:east-reshare-:/.dta-:/off-site/";
-/// Every backup has this customer.
+/// Every backup but that of the initialisation has this customer.
 pub(super) const FIRST_CUSTOMER: &str = "shop2";
 
 /// What the program has reported so far.

@@ -43,17 +43,25 @@ impl History {
         for customer in registry.customers() {
             assert!(listed.contains(&format!("\"{}\"", customer.id)), "{listed}");
         }
-        assert_eq!(
-            self.fetch_server_share(&restored),
-            self.model.server_share,
-            "{FIRST_CUSTOMER} has another master key"
-        );
+        if registry.master_keys().next().is_some() {
+            assert_eq!(
+                self.fetch_server_share(&restored),
+                self.model.server_share,
+                "{FIRST_CUSTOMER} has another master key"
+            );
+        }
         true
     }
 
     fn restore(&self, backup: &str, way: &WayToRestore) -> Machine {
         let mut machine = Machine::new(&self.top, "restored");
         self.live.clone_hsm(&way.hsm, &machine);
+
+        // An HSM that was added after the backup has no instance there, and takes the place of the D-TA's own.
+        if way.hsm != "east" {
+            let copy = format!("cp -a {} east", way.hsm);
+            sh(&machine.root.join("var/lib/dta-hsm"), &copy).ok();
+        }
 
         let folder = self.destination.folder();
         let authority = self.destination.backups[backup].chain().authority_id();

@@ -7,7 +7,7 @@ use crate::reshares::reshare_faults::SeededRng;
 
 const TASKS: usize = 3;
 /// About how many writes a copy makes off-site.
-const WRITES_OF_A_COPY: usize = 6;
+const WRITES_OF_A_COPY: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Step {
@@ -217,16 +217,18 @@ impl StepGenerator {
 }
 
 impl Operation {
-    /// About how many writes and syncs this makes. Bad luck that is due after the last one never comes.
+    /// About how many writes and syncs this makes, as the command log shows. Bad luck that is due after the last one never comes.
     fn writes(self) -> usize {
         let name = format!("{self:?}").replace(|c: char| !c.is_alphabetic(), "");
         if let Ok(writes) = std::env::var(format!("DTA_TEST_WRITES_{name}")) {
             return writes.parse().unwrap();
         }
         match self {
-            Self::Cancel | Self::Drill | Self::Forget | Self::ReplaceHolder(_) => 20,
-            Self::AddCustomer | Self::Backup | Self::AddHsm => 80,
-            Self::Reshare | Self::RemoveHsm => 120,
+            Self::Cancel | Self::Drill | Self::Forget | Self::ReplaceHolder(_) => 16,
+            Self::Backup => 70,
+            Self::AddCustomer => 100,
+            Self::AddHsm => 125,
+            Self::Reshare | Self::RemoveHsm => 150,
         }
     }
 }
