@@ -14,9 +14,9 @@ use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_USER};
 use operator_protocol::log_names::AUDIT_DIR;
 use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 
-use super::copy::{copy_folder, damaged_error, hash_from_disk, read_error, verify_copy};
+use super::copy::{copy_folder, damaged_error, hash_from_disk, read_error};
 use super::mount::ensure_not_in_memory;
-use super::watchdog::Progress;
+use super::watchdog::report_progress;
 use super::{BackupSet, INSTANCE_ID_FILE, PIECES_DIR, VKEY_FILE, file_name, origin_in, real_path};
 use crate::facts;
 
@@ -25,7 +25,7 @@ use crate::facts;
 pub(super) struct Destination {
     instance: Instance,
     kind: InstanceKind,
-    pub(super) directory: PathBuf,
+    directory: PathBuf,
 }
 
 impl Destination {
@@ -77,29 +77,22 @@ impl Destination {
     }
 
     /// Copies the folder, and reads it back. Returns the stamp that records the copy.
-    pub(super) fn copy(&self, progress: &Progress) -> Result<Option<BackupStamp>> {
+    pub(super) fn copy(&self) -> Result<Option<BackupStamp>> {
         self.access(|folder, copy| {
             // A later backup may be copied too, and is recorded by its own copy.
             let stamp = BackupStampFile::LastBackup.read(folder);
-            ensure_has_backup(folder, stamp.as_ref(), progress)?;
-            copy_folder(folder, copy, &|| progress.report())?;
-            ensure_has_backup(copy, stamp.as_ref(), progress)?;
+            ensure_has_backup(folder, stamp.as_ref())?;
+            copy_folder(folder, copy, &report_progress)?;
+            ensure_has_backup(copy, stamp.as_ref())?;
             Ok(stamp)
         })
     }
 
-    /// Fails unless the destination has every file of the folder.
-    pub(super) fn read_back_folder(&self, progress: &Progress) -> Result {
-        self.access(|folder, copy| verify_copy(folder, copy, &|| progress.report()))
-    }
-
-    /// Fails unless the destination has the backup that `stamp` names.
-    pub(super) fn read_back(&self, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
-        self.access(|_, copy| ensure_has_backup(copy, stamp, progress))
-    }
-
     /// Checks that the disk is mounted and the copy is this instance's, and then runs `work` as the user who copies.
-    fn access<T: Send>(&self, work: impl FnOnce(&Path, &Path) -> Result<T> + Send) -> Result<T> {
+    pub(super) fn access<T: Send>(
+        &self,
+        work: impl FnOnce(&Path, &Path) -> Result<T> + Send,
+    ) -> Result<T> {
         self.instance.run_as_user(OFFSITE_BACKUP_USER, || {
             let copy = self.copy_path();
             self.ensure_another_disk(&copy)?;
@@ -136,8 +129,10 @@ impl Destination {
         }
         Err(
             refused(format!("{} is missing", copy.display())).remedy_is(format!(
-                "mount its disk, and copy again. To begin a new copy there, run `{}`",
-                self.setup_command()
+                "mount its disk, and copy again. To begin a new copy there, run `dta backup {} --copy-to {}{}`",
+                self.instance.name,
+                shell_quote(&self.directory),
+                self.instance.root_flag()
             )),
         )
     }
@@ -237,15 +232,6 @@ impl Destination {
             self.instance.root_flag()
         ))
     }
-
-    fn setup_command(&self) -> String {
-        format!(
-            "dta backup {} --copy-to {}{}",
-            self.instance.name,
-            shell_quote(&self.directory),
-            self.instance.root_flag()
-        )
-    }
 }
 
 /// The origin of a D-TA's log, or the instance id in a login service's folder.
@@ -260,7 +246,7 @@ fn owner_of(set: &BackupSet) -> Option<String> {
 }
 
 /// Fails unless `directory` has the two files that `stamp` names. A login service without a recovery key has no stamp.
-fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &Progress) -> Result {
+pub(super) fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>) -> Result {
     let set = stamp.and_then(|stamp| BackupSet::from_file(&directory.join(&stamp.backup)));
     let Some((set, stamp)) = set.zip(stamp) else {
         return match BackupSet::list(directory)?.is_empty() {
@@ -276,7 +262,7 @@ fn ensure_has_backup(directory: &Path, stamp: Option<&BackupStamp>, progress: &P
         .iter()
         .zip(stamp.sha256)
     {
-        if !facts::exists(file)? || hash_from_disk(file, &|| progress.report())? != hash {
+        if !facts::exists(file)? || hash_from_disk(file, &report_progress)? != hash {
             return Err(damaged_error(file));
         }
     }
@@ -373,7 +359,7 @@ mod tests {
     #[test]
     fn a_directory_without_a_backup_does_not_pass_for_one() {
         let machine = TestMachine::new();
-        let checked = ensure_has_backup(&machine.root, None, &Progress::to_parent());
+        let checked = ensure_has_backup(&machine.root, None);
         assert_refused(checked, "contains no backup");
     }
 
@@ -383,8 +369,7 @@ mod tests {
         dta.back_up();
         let copy_to = |directory: &Path| {
             std::fs::create_dir_all(directory.join("east")).unwrap();
-            Destination::new(&dta.instance, InstanceKind::Dta, directory)
-                .copy(&Progress::to_parent())
+            Destination::new(&dta.instance, InstanceKind::Dta, directory).copy()
         };
         assert_refused(
             copy_to(&dta.machine.path("mnt")),

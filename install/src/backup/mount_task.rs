@@ -18,9 +18,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::BackupStamp;
 
-use super::destination::Destination;
+use super::copy::verify_copy;
+use super::destination::{Destination, ensure_has_backup};
 use super::mount::{MountChain, copier_ids};
-use super::watchdog;
+use super::watchdog::{self, report_progress};
 use crate::steps;
 
 /// Tells `dta backup copy-folder` that it is the child, and what to do.
@@ -74,30 +75,26 @@ impl MountTask {
             serde_json::from_str(&std::env::var(TASK_VARIABLE).ok()?).ok()?;
         let instance = Instance::at(&name, &root);
         let destination = Destination::new(&instance, kind, &directory);
+        let is_local = || MountChain::to(&destination.copy_path()).map(|it| !it.is_remote());
 
         Some(match task {
-            Self::Prepare => watchdog::serve(|_| prepare(&instance, kind, &directory)),
-            Self::Check => watchdog::serve(|_| {
-                destination.check_for_program()?;
-                is_local(&destination)
-            }),
-            Self::Copy => watchdog::serve(|progress| {
-                let stamp = destination.copy(progress)?;
-                let local = is_local(&destination)?;
+            Self::Prepare => watchdog::serve(|| prepare(&instance, kind, &directory)),
+            Self::Check => {
+                watchdog::serve(|| destination.check_for_program().and_then(|()| is_local()))
+            }
+            Self::Copy => watchdog::serve(|| {
+                let stamp = destination.copy()?;
+                let local = is_local()?;
                 Ok(stamp.map(|stamp| BackupStamp { local, ..stamp }))
             }),
-            Self::ReadBack(stamp) => {
-                watchdog::serve(|progress| destination.read_back(stamp.as_ref(), progress))
-            }
-            Self::ReadBackFolder => {
-                watchdog::serve(|progress| destination.read_back_folder(progress))
-            }
+            Self::ReadBack(stamp) => watchdog::serve(|| {
+                destination.access(|_, copy| ensure_has_backup(copy, stamp.as_ref()))
+            }),
+            Self::ReadBackFolder => watchdog::serve(|| {
+                destination.access(|folder, copy| verify_copy(folder, copy, &report_progress))
+            }),
         })
     }
-}
-
-fn is_local(destination: &Destination) -> Result<bool> {
-    Ok(!MountChain::to(&destination.copy_path())?.is_remote())
 }
 
 fn prepare(instance: &Instance, kind: InstanceKind, named: &Path) -> Result<(PathBuf, PathBuf)> {

@@ -3,10 +3,10 @@
 //! A system call on a stalled mount may outlast even SIGKILL, and a process cannot end before all its threads have. So
 //! a child process does the work, and reports on a pipe: an empty line for progress, and at last its outcome as JSON.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use base::error::{error_chain, failed};
@@ -22,19 +22,9 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// An error has its exit code, its message and its remedy.
 type ChildOutcome<T> = Result<T, (ExitKind, String, Option<String>)>;
 
-/// Lets watched work show that it is still advancing.
-pub(super) struct Progress(pub(super) SyncSender<()>);
-
-impl Progress {
-    pub(super) fn to_parent() -> Self {
-        let (sender, reports) = mpsc::sync_channel(1024);
-        std::thread::spawn(move || reports.iter().for_each(|()| print_stderr("\n")));
-        Self(sender)
-    }
-
-    pub(super) fn report(&self) -> io::Result<()> {
-        self.0.send(()).map_err(|_| io::ErrorKind::TimedOut.into())
-    }
+/// Lets the child show that it is still advancing.
+pub(super) fn report_progress() -> io::Result<()> {
+    io::stderr().write_all(b"\n")
 }
 
 /// Runs a child that calls [`serve`], and abandons it if it reports no progress on `mount` for `timeout`.
@@ -79,11 +69,11 @@ pub(super) fn watch<T: DeserializeOwned>(
 }
 
 /// The child's side of [`watch`].
-pub(super) fn serve<T: Serialize>(work: impl FnOnce(&Progress) -> Result<T>) -> Result {
+pub(super) fn serve<T: Serialize>(work: impl FnOnce() -> Result<T>) -> Result {
     // The parent holds the lock that keeps other copies out.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;
 
-    let outcome: ChildOutcome<T> = work(&Progress::to_parent()).map_err(|error| {
+    let outcome: ChildOutcome<T> = work().map_err(|error| {
         let remedy = error.remedy().map(str::to_owned);
         (error.exit(), error_chain(&error), remedy)
     });
