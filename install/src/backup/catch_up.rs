@@ -22,7 +22,8 @@ use server_support::backup_stamps::BackupStampFile;
 
 use super::freshness::{BackupFreshness, LiveStateSummary};
 use super::{
-    BackupScope, BackupSet, add_set, find_instance_with_folder, off_site, print_what_to_keep,
+    BackupScope, BackupSet, add_set, backup_command, find_instance_with_folder, off_site,
+    print_what_to_keep,
 };
 use crate::intent;
 
@@ -57,10 +58,7 @@ pub fn back_up_change(socket: &OperatorSocketArgs, is_changed: bool) {
             "warning: ",
             &format!("the last change is not backed up: {}", error_chain(&error)),
         );
-        print_wrapped(
-            "  try: ",
-            &format!("dta backup {}{}", instance.name, instance.root_flag()),
-        );
+        print_wrapped("  try: ", &backup_command(&instance));
     }
 }
 
@@ -111,10 +109,9 @@ pub fn back_up_new_key(socket: &OperatorSocketArgs, way_on: &str) -> Result {
 
     copied.map_err(|error| {
         let remedy = format!(
-            "{}. Once `dta backup {}{}` has succeeded, {way_on}",
+            "{}. Once `{}` has succeeded, {way_on}",
             error.remedy().unwrap_or("fix the cause"),
-            instance.name,
-            instance.root_flag()
+            backup_command(&instance)
         );
         error
             .context(
@@ -126,9 +123,9 @@ pub fn back_up_new_key(socket: &OperatorSocketArgs, way_on: &str) -> Result {
 
 fn copy_present_state(instance: &Instance) -> Result {
     let kind = InstanceKind::Dta;
-    let live = LiveStateSummary::query(instance, kind);
-    let folder = instance.backup_folder(kind);
-    if live.freshness(BackupStampFile::LastOffsiteCopy, &folder) == BackupFreshness::Current {
+    if BackupFreshness::of(instance, kind, BackupStampFile::LastOffsiteCopy)
+        == BackupFreshness::Current
+    {
         return Ok(());
     }
 

@@ -35,7 +35,7 @@ pub(super) type ReportProgress<'a> = &'a dyn Fn() -> io::Result<()>;
 const CHUNK_LEN: u64 = 4 << 20;
 /// Each file is in the sample once in so many days.
 const SAMPLE_DAYS: u64 = 30;
-const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Copies what `copy` lacks of `folder`, reads that back, and then applies the retention there if it may.
 pub(super) fn copy_folder(folder: &Path, copy: &Path, progress: ReportProgress<'_>) -> Result {
@@ -98,7 +98,7 @@ pub(super) fn lock_shared(folder: &Path, progress: ReportProgress<'_>) -> Result
             TryLockError::Error(error) => Err(error),
         }
         .map_err(read_error(folder))?;
-        std::thread::sleep(LOCK_POLL_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(lock)
 }

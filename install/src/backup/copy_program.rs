@@ -13,11 +13,11 @@ use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, OFFSITE_BACKUP_USER};
 use rustix::process::geteuid;
-use server_support::backup_stamps::BackupStamp;
+use server_support::backup_stamps::{BackupStamp, BackupStampFile};
 
-use super::copy::read_error;
-use super::off_site::{FolderVersion, POLL_INTERVAL, lock};
-use super::real_path;
+use super::copy::{POLL_INTERVAL, lock_shared, read_error};
+use super::off_site::lock;
+use super::{BackupSet, backup_command, real_path};
 
 /// The home of the user who copies, and the time that the operator's program gets, as in `dta-copy@.service`.
 const COPY_USER_HOME: &str = "/var/lib/dta-copy";
@@ -113,11 +113,18 @@ impl CopyProgram {
 
         // Given a link, a tool might copy only the link, and succeed.
         let folder = real_path(&instance.backup_folder(kind));
+        let observe = || -> Result<_> {
+            let _lock = lock_shared(&folder, &|| Ok(()))?;
+            let stamp = BackupStampFile::LastBackup.read(&folder);
+            Ok((stamp, BackupSet::list(&folder)?.pop()))
+        };
+
+        // If a backup has changed the folder during a copy, that copy may be inconsistent.
         loop {
-            let version = FolderVersion::read(&folder)?;
+            let before = observe()?;
             let outcome = run_custom(instance, &folder);
-            if FolderVersion::read(&folder)? == version {
-                return outcome.map(|()| version.stamp);
+            if observe()? == before {
+                return outcome.map(|()| before.0);
             }
         }
     }
@@ -158,13 +165,8 @@ fn run_custom(instance: &Instance, folder: &Path) -> Result {
         }
     };
 
-    Err(
-        failed(format!("{} {fate}", program.display())).remedy_is(format!(
-            "fix the cause, and run `dta backup {}{}`",
-            instance.name,
-            instance.root_flag()
-        )),
-    )
+    let remedy = format!("fix the cause, and run `{}`", backup_command(instance));
+    Err(failed(format!("{} {fate}", program.display())).remedy_is(remedy))
 }
 
 #[cfg(test)]

@@ -226,10 +226,9 @@ impl Destination {
             return error;
         }
         error.remedy_is(format!(
-            "check that {} has room, and that {OFFSITE_BACKUP_USER} may write there. Then run `dta backup {}{}`",
+            "check that {} has room, and that {OFFSITE_BACKUP_USER} may write there. Then run `{}`",
             self.directory.display(),
-            self.instance.name,
-            self.instance.root_flag()
+            super::backup_command(&self.instance)
         ))
     }
 }

@@ -20,6 +20,12 @@ pub(crate) enum BackupFreshness {
     Unknown,
 }
 
+impl BackupFreshness {
+    pub(super) fn of(instance: &Instance, kind: InstanceKind, stamp: BackupStampFile) -> Self {
+        LiveStateSummary::query(instance, kind).freshness(stamp, &instance.backup_folder(kind))
+    }
+}
+
 /// An instance's current state, with which its backups are compared.
 #[derive(Clone, Default)]
 pub(crate) struct LiveStateSummary {

@@ -62,7 +62,7 @@ pub use self::contents::{logs_at, unpack_records};
 pub(crate) use self::copy::import_folder;
 pub(crate) use self::first_backup::{CopyToArgs, back_up_new_instance};
 use self::for_copiers::grant_copiers_read;
-use self::freshness::{BackupFreshness, LiveStateSummary};
+use self::freshness::BackupFreshness;
 pub use self::index::{BackupIndex, SignedIndex};
 pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
@@ -148,6 +148,11 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Re
     Ok(())
 }
 
+/// The command that backs an instance up, for a remedy.
+fn backup_command(instance: &Instance) -> String {
+    format!("dta backup {}{}", instance.name, instance.root_flag())
+}
+
 /// The origin with which a checkpoint or a verifier key begins.
 pub(crate) fn origin_in(file: &Path) -> Option<String> {
     let text = files::decode(file, &low_level::read_regular(file, MAX_FILE_LEN).ok()?).ok()?;
@@ -158,8 +163,7 @@ pub(crate) fn origin_in(file: &Path) -> Option<String> {
 
 pub(crate) fn hash_file(file: &Path) -> Result<Hash> {
     let hash = low_level::open_regular(file).and_then(authority::sha256_of_file);
-    hash.map(Hex)
-        .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))
+    hash.map(Hex).map_err(copy::read_error(file))
 }
 
 /// How much upkeep a backup does besides. What it stores is the same.
@@ -204,7 +208,7 @@ fn add_set(instance: &Instance, kind: InstanceKind, scope: BackupScope) -> Resul
     cli_support::instance_files::set_default_umask();
     let folder = instance.backup_folder(kind);
     // The folder may be a link to another disk.
-    let real_folder = folder.canonicalize().unwrap_or_else(|_| folder.clone());
+    let real_folder = real_path(&folder);
     if geteuid().is_root() || !instance.is_system {
         instance.claim_directory(&real_folder, kind.user())?;
     }
@@ -324,7 +328,7 @@ fn complete_dta_set(
     outcomes.into_iter().collect::<Result>()?;
 
     contents::retire_log_dir(set, &log, &key)?;
-    write_stamp(set, &index)?;
+    stamp_set(set, &index)?;
     Ok(index)
 }
 
@@ -380,7 +384,7 @@ fn complete_login_set(
     let text = index.to_text(|_| None);
     files::create(&set.index_file(), text.as_bytes(), FileVisibility::Secret)?;
     added?;
-    write_stamp(set, &index)
+    stamp_set(set, &index)
 }
 
 /// Binds the configuration to the set's state, reads it as a restore will, and writes it.
@@ -405,42 +409,32 @@ fn add_configuration(
 }
 
 /// Records the set as the folder's latest backup, if it has a configuration. This is the last step of a backup.
-fn write_stamp(set: &BackupSet, index: &BackupIndex) -> Result {
+fn stamp_set(set: &BackupSet, index: &BackupIndex) -> Result {
     let Some(config) = index.config else {
         return Ok(());
     };
-    let state = set.state_file();
     let stamped = BackupStamp {
-        backup: file_name(&state),
+        backup: file_name(&set.state_file()),
         fingerprint: index.fingerprint,
         sha256: [index.state, config],
         local: false,
         off_site: None,
     };
 
-    let stamp = BackupStampFile::LastBackup.path(low_level::parent_directory(&state));
-    Ok(files::replace(
-        &stamp,
-        stamped.to_line().as_bytes(),
-        FileVisibility::Public,
-    )?)
+    let file = BackupStampFile::LastBackup.path(set.folder());
+    off_site::write_stamp(&file, Some(&stamped))
 }
 
 /// Whether the folder's last backup has the instance's current keys.
 pub(crate) fn is_current(instance: &Instance, kind: InstanceKind) -> bool {
-    LiveStateSummary::query(instance, kind)
-        .freshness(BackupStampFile::LastBackup, &instance.backup_folder(kind))
-        == BackupFreshness::Current
+    BackupFreshness::of(instance, kind, BackupStampFile::LastBackup) == BackupFreshness::Current
 }
 
 /// Whether a backup with the login's present keys has left the machine. `None` if no such backup ever leaves it.
 pub(crate) fn are_keys_off_site(instance: &Instance) -> Option<bool> {
-    let can_leave =
-        recovery_key::is_configured(instance) && off_site::is_set_up(instance, InstanceKind::Login);
-    let copy = LiveStateSummary::query(instance, InstanceKind::Login).freshness(
-        BackupStampFile::LastOffsiteCopy,
-        &instance.backup_folder(InstanceKind::Login),
-    );
+    let kind = InstanceKind::Login;
+    let can_leave = recovery_key::is_configured(instance) && off_site::is_set_up(instance, kind);
+    let copy = BackupFreshness::of(instance, kind, BackupStampFile::LastOffsiteCopy);
     can_leave.then_some(copy == BackupFreshness::Current)
 }
 

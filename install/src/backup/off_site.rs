@@ -15,15 +15,12 @@ use server_support::backup_stamps::{
     BackupStamp, BackupStampFile, MAX_STAMP_LEN, is_copy_configured,
 };
 
-use super::capture::file_name;
-use super::copy::{lock_shared, read_error};
+use super::copy::read_error;
 use super::copy_target::{CopyTarget, convert_released_program};
 use super::mount_task::MountTask;
 use super::watchdog::STALL_TIMEOUT;
-use super::{BackupSet, find_instance_with_folder, restore_prerequisites};
+use super::{BackupSet, backup_command, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
-
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Record that the backup folder has just been copied off this machine.
 ///
@@ -100,16 +97,14 @@ pub fn run_copy_folder(args: &CopyFolderArgs) -> Result {
     }
 
     let (instance, kind) = find_instance_with_folder(&args.instance)?;
-    let stamp = match &args.to {
-        Some(to) => CopyTarget::Directory(to.clone()).copy(&instance, kind)?,
-        None => {
-            let target = CopyTarget::read(&instance)?.ok_or_else(|| {
-                refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
-            })?;
-            target.copy(&instance, kind)?
-        }
+    let target = match &args.to {
+        Some(to) => CopyTarget::Directory(to.clone()),
+        None => CopyTarget::read(&instance)?.ok_or_else(|| {
+            refused("no off-site backup is configured").remedy_is(setup_remedy(&instance))
+        })?,
     };
 
+    let stamp = target.copy(&instance, kind)?;
     match &args.out {
         Some(file) => write_stamp(file, stamp.as_ref()),
         None => Ok(()),
@@ -210,7 +205,7 @@ fn record(instance: &Instance, kind: InstanceKind, mut stamp: Option<BackupStamp
     Ok(())
 }
 
-fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {
+pub(super) fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {
     let line = stamp.map(BackupStamp::to_line).unwrap_or_default();
     Ok(files::replace(
         file,
@@ -234,30 +229,6 @@ pub(crate) fn check_copy(instance: &Instance, kind: InstanceKind, timeout: Durat
     }
 }
 
-/// Shows whether a backup has changed the folder during a copy, which may then be inconsistent.
-#[derive(PartialEq, Eq)]
-pub(super) struct FolderVersion {
-    pub(super) stamp: Option<BackupStamp>,
-    newest: Option<BackupSet>,
-}
-
-impl FolderVersion {
-    /// Waits for a backup that is being written.
-    pub(super) fn read(folder: &Path) -> Result<Self> {
-        let _lock = lock_shared(folder, &|| Ok(()))?;
-        Ok(Self {
-            stamp: BackupStampFile::LastBackup.read(folder),
-            newest: BackupSet::list(folder)?.pop(),
-        })
-    }
-}
-
-pub(super) fn stamped_name(stamp: BackupStampFile, folder: &Path) -> Option<String> {
-    Some(file_name(
-        &BackupSet::from_stamp(stamp, folder)?.state_file(),
-    ))
-}
-
 /// The unit that copies this instance's folder, if there is one.
 pub(crate) fn unit(instance: &Instance) -> Option<String> {
     (instance.has_systemd() && is_configured(instance))
@@ -266,8 +237,8 @@ pub(crate) fn unit(instance: &Instance) -> Option<String> {
 
 /// Whether the folder's last backup is recorded as copied.
 pub(super) fn has_last_backup(folder: &Path) -> bool {
-    let copied = stamped_name(BackupStampFile::LastOffsiteCopy, folder);
-    copied.is_some() && copied == stamped_name(BackupStampFile::LastBackup, folder)
+    let copied = BackupSet::from_stamp(BackupStampFile::LastOffsiteCopy, folder);
+    copied.is_some() && copied == BackupSet::from_stamp(BackupStampFile::LastBackup, folder)
 }
 
 /// Whether `dta` copies this instance's folder, to a directory or with the operator's program.
@@ -285,9 +256,7 @@ pub(crate) fn is_set_up(instance: &Instance, kind: InstanceKind) -> bool {
 pub(crate) fn remedy(instance: &Instance, kind: InstanceKind) -> String {
     match unit(instance) {
         Some(unit) => format!("run `systemctl start {unit}`, and read `journalctl -u {unit}`"),
-        None if is_configured(instance) => {
-            format!("run `dta backup {}{}`", instance.name, instance.root_flag())
-        }
+        None if is_configured(instance) => format!("run `{}`", backup_command(instance)),
         None => format!(
             "copy {} off this machine, and run `dta backup copied {}{}`",
             instance.backup_folder(kind).display(),

@@ -45,11 +45,8 @@ pub(crate) fn is_configured(instance: &Instance) -> bool {
 
 /// The command that gives a login its first recovery key.
 pub(crate) fn setup_command(instance: &Instance) -> String {
-    format!(
-        "dta backup {0}{1} --recovery-key {0}.recovery-key",
-        instance.name,
-        instance.root_flag()
-    )
+    let command = super::backup_command(instance);
+    format!("{command} --recovery-key {}.recovery-key", instance.name)
 }
 
 /// Sets the key in `source` as the one to which later backups are encrypted. Generates a new key if that file does not
@@ -134,11 +131,7 @@ fn invalidate_stamps(instance: &Instance) -> Result {
             if let Some(mut stamped) = stamp.read(&folder) {
                 stamped.fingerprint = base::Hex([0; 32]);
                 stamped.off_site = None;
-                files::replace(
-                    &stamp.path(&folder),
-                    stamped.to_line().as_bytes(),
-                    FileVisibility::Public,
-                )?;
+                super::off_site::write_stamp(&stamp.path(&folder), Some(&stamped))?;
             }
         }
         Ok(())
