@@ -24,7 +24,6 @@ use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 use login_server::verifier::LoadedVerifierConfig;
 use login_server::verifier::database::SEEN_DIR;
-use quorum::FormatVersion1;
 use server_support::certificates::{CertificateFileContents, read_certificates};
 use server_support::config::load;
 use server_support::tls::PemFileSetting;
@@ -124,19 +123,14 @@ impl ConfigBackup {
         }
 
         Ok(Self {
-            v: FormatVersion1,
             kind,
-            name: instance.name.clone(),
             root,
-            made: 0,
-            backup: Hex([0; 32]),
             files: collector.files,
-            seen: Vec::new(),
             left_out: collector.left_out,
             units,
             hsm_instances,
             hsm_serials,
-            signed_by: None,
+            ..Self::without_files(instance.name.clone(), 0, Hex([0; 32]))
         })
     }
 
@@ -343,12 +337,18 @@ impl<'a> FileCollector<'a> {
     }
 
     fn add_dta(&mut self, instance: &Instance) -> Result {
+        let mut wanted = self.add_directory(&instance.config_dir())?;
+        wanted.retain(|file| facts::may_be_file(file) && !is_temporary(file));
+        self.add_public_files(instance, wanted)
+    }
+
+    /// Adds those of `wanted` that a D-TA needs, and the files in the operator's list.
+    fn add_public_files(&mut self, instance: &Instance, mut wanted: Vec<PathBuf>) -> Result {
         self.secrets
             .extend(SECRET_FILES.map(|name| real_path(&instance.etc(name))));
 
         // The operator's list comes last, when the configuration has named all its secrets.
-        let mut wanted = self.add_directory(&instance.config_dir())?;
-        wanted.retain(|file| facts::may_be_file(file) && !is_temporary(file) && is_dta_file(file));
+        wanted.retain(|file| is_dta_file(file));
         wanted.extend(added_files(instance, |it| print_wrapped("warning: ", it))?);
 
         for file in wanted {
@@ -359,17 +359,8 @@ impl<'a> FileCollector<'a> {
 
     /// Adds what another instance's `dta hsm` needs, and nothing else of that instance.
     fn add_hsm_instance(&mut self, instance: &Instance) -> Result {
-        self.secrets
-            .extend(SECRET_FILES.map(|name| real_path(&instance.etc(name))));
         self.add_directory(&instance.config_dir())?;
-
-        let mut wanted = Vec::from(HSM_FILES.map(|name| instance.etc(name)));
-        wanted.retain(|file| is_dta_file(file));
-        wanted.extend(added_files(instance, |it| print_wrapped("warning: ", it))?);
-
-        for file in wanted {
-            self.add_file(&file, &file)?;
-        }
+        self.add_public_files(instance, HSM_FILES.map(|name| instance.etc(name)).into())?;
         // This lists `hsm.env` as left out if it is not world-readable.
         self.leave_out_the_rest(&instance.etc("hsm.env"))?;
 
@@ -387,8 +378,7 @@ impl<'a> FileCollector<'a> {
             }
         }
 
-        self.leave_out_the_rest(directory)?;
-        Ok(())
+        self.leave_out_the_rest(directory)
     }
 
     /// Adds a directory with all that it holds. The directory may be a link, but a link in it to another directory is

@@ -4,8 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 
-use cli_support::instance_files::entries;
 use cli_support::{Instance, OFFSITE_BACKUP_USER};
+use walkdir::WalkDir;
 
 /// Lets the user who copies read everything at or below `path`. A file of another owner is left unchanged, and the
 /// off-site copy then fails and names that file.
@@ -16,22 +16,18 @@ pub(super) fn grant_copiers_read(instance: &Instance, path: &Path) {
 }
 
 fn grant_group_read(path: &Path, group: u32) {
-    // Changing a link's mode would change its target, which may be outside the folder.
-    let Some(metadata) = path.symlink_metadata().ok().filter(|it| !it.is_symlink()) else {
-        return;
-    };
-    let mode = metadata.mode() & 0o777 | if metadata.is_dir() { 0o050 } else { 0o040 };
-    let is_granted = (metadata.gid(), metadata.mode() & 0o777) == (group, mode);
+    let tree = WalkDir::new(path).follow_root_links(false);
+    for entry in tree.contents_first(true).into_iter().flatten() {
+        // Changing a link's mode would change its target, which may be outside the folder.
+        let Some(found) = entry.metadata().ok().filter(|it| !it.is_symlink()) else {
+            continue;
+        };
 
-    if metadata.is_dir() {
-        for entry in entries(path).unwrap_or_default() {
-            grant_group_read(&entry, group);
+        let mode = found.mode() & 0o777 | if found.is_dir() { 0o050 } else { 0o040 };
+        if (found.gid(), found.mode() & 0o777) != (group, mode) {
+            let _ = lchown(entry.path(), None, Some(group))
+                .and_then(|()| fs::set_permissions(entry.path(), Permissions::from_mode(mode)));
         }
-    }
-
-    if !is_granted {
-        let _ = lchown(path, None, Some(group))
-            .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
     }
 }
 
