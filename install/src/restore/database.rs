@@ -85,13 +85,13 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
         ));
     }
 
+    let trust = match flags.unverified {
+        true => BackupTrust::Operator,
+        false => BackupTrust::Macs,
+    };
     let database = || source.database(flags.recovery_key.as_deref());
     if args.check {
-        let users = dry_run(
-            &LoadedVerifierConfig::read(&config)?,
-            &database()?,
-            trust(flags.unverified),
-        )?;
+        let users = dry_run(&LoadedVerifierConfig::read(&config)?, &database()?, trust)?;
         let facts = serde_json::json!({ "ok": true, "kind": InstanceKind::Login, "backup": source.state, "users": users });
         return output::print(&facts, |_| {
             terminal_io::print_line(&format!(
@@ -118,7 +118,7 @@ pub(super) fn run(args: &RestoreArgs, source: &BackupSource) -> Result {
     let restored = database::restore(
         &LoadedVerifierConfig::read(&config)?,
         &database()?,
-        trust(flags.unverified),
+        trust,
         restrictions,
     )?;
     output::print(&restored, print_summary)
@@ -132,14 +132,6 @@ pub(super) fn dry_run(
 ) -> Result<u32> {
     let scratch = super::private_temp_dir(&std::env::temp_dir())?;
     Ok(database::test_restore(loaded, file, trust, scratch.path())?.users)
-}
-
-fn trust(is_unverified: bool) -> BackupTrust {
-    if is_unverified {
-        BackupTrust::Operator
-    } else {
-        BackupTrust::Macs
-    }
 }
 
 /// Says from which time on changes must be repeated, if the restore has halted the sign-ins.

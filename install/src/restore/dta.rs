@@ -69,7 +69,6 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
 
     let configuration = source.read_configuration(None)?;
     let backup = read_backup(&source.state)?;
-    let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
     if flags.new_hsm && backup.chain().current().domain.is_none() {
         return Err(no_domain_set());
     }
@@ -81,23 +80,19 @@ pub(super) fn run(args: &RestoreArgs, source: BackupSource) -> Result {
             configuration
         }
         None => {
-            let name = find_instance_name(&args.instance, &backup, &key, args.check)?;
+            let name = find_instance_name(&args.instance, &backup, args.check)?;
             ConfigBackup::without_files(name, backup.created().unix_seconds(), Hex(backup.sha256()))
         }
     };
     let restore = InstanceRestore::new(args, source, configuration)?;
-    let dta = DtaRestore::new(&restore, backup, key, holders)?;
+    let dta = DtaRestore::new(&restore, backup, holders)?;
     dta.ensure_named_authority()?;
     if args.check { dta.check() } else { dta.run() }
 }
 
 /// The name of the instance for a backup that has no configuration. Except for a check, the instance must be set up.
-fn find_instance_name(
-    args: &InstanceArgs,
-    backup: &StateBackup,
-    key: &VerifierKey,
-    is_check: bool,
-) -> Result<String> {
+fn find_instance_name(args: &InstanceArgs, backup: &StateBackup, is_check: bool) -> Result<String> {
+    let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
     let own_name = backup.chain().current().authority.as_str();
     let matches_backup = |instance: &Instance| {
         let anchor = instance.path_setting(ServerRole::Authority, "anchor_dir");
@@ -136,7 +131,6 @@ impl<'a> DtaRestore<'a> {
     pub(super) fn new(
         restore: &'a InstanceRestore<'a>,
         backup: StateBackup,
-        key: VerifierKey,
         holders: Vec<ScriptedHolderKey>,
     ) -> Result<Self> {
         let args = restore.args;
@@ -152,10 +146,8 @@ impl<'a> DtaRestore<'a> {
 
         // An HSM that was added after the backup may have signed the rest of the log.
         let history = read_history(args.dta.history.as_deref(), &backup)?;
-        let key = match &history {
-            Some(file) => verifier_for_all_nodes(file.chain(), backup.node_key()),
-            None => key,
-        };
+        let chain = history.as_ref().map_or(backup.chain(), |it| it.chain());
+        let key = verifier_for_all_nodes(chain, backup.node_key());
 
         Ok(Self {
             restore,
@@ -683,13 +675,9 @@ impl<'a> DtaRestore<'a> {
                 subcommand += " --accept-older";
             }
 
-            // The review has warned of a copy that does not verify.
-            let log_copy = match log {
-                None => self.verify_log_copy(None).unwrap_or_default(),
-                Some(_) => None,
-            };
+            let log_copy = log.is_none().then(|| self.usable_log_copy()).flatten();
             DtaSubprocess::new(&subcommand)?
-                .with("--log-copy", log_copy.map(|(copy, _)| copy))
+                .with("--log-copy", log_copy)
                 .with("--other-hsm-socket", other_sockets(self.instance)?)
                 .with("--anchor-dir", [&self.anchor])
                 .with("--history", &self.flags.history)

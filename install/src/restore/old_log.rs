@@ -142,6 +142,11 @@ impl DtaRestore<'_> {
         })
     }
 
+    /// The folder's log. The review has warned if that does not verify.
+    pub(super) fn usable_log_copy(&self) -> Option<PathBuf> {
+        Some(self.verify_log_copy(None).ok()??.0)
+    }
+
     /// Verifies a log against the backup's checkpoint and `later`. Returns its number of entries.
     fn verify_log(
         &self,

@@ -86,11 +86,7 @@ impl DtaRestore<'_> {
             .clone()
             .or_else(|| self.anchor_checkpoint().map(|_| self.anchor_file()));
         let log = match surviving_log {
-            None if checkpoint.is_none() => self
-                .verify_log_copy(None)
-                .ok()
-                .flatten()
-                .map(|(log, _)| log),
+            None if checkpoint.is_none() => self.usable_log_copy(),
             log => log.map(Path::to_owned),
         };
 
@@ -117,7 +113,7 @@ impl DtaRestore<'_> {
     fn has_approvers(&self, surviving_log: Option<&Path>) -> Option<bool> {
         let log = match surviving_log {
             Some(log) => log.to_owned(),
-            None => self.verify_log_copy(None).ok()??.0,
+            None => self.usable_log_copy()?,
         };
         let records = LogRecords::read(&log, &self.backup, self.manifest(), &self.key).ok()?;
         Some(!records.approvers?.people.is_empty())

@@ -77,7 +77,7 @@ impl StagingDirs {
     }
 }
 
-pub(super) fn move_into(directory: &Path, paths: &[PathBuf]) -> Result {
+fn move_into(directory: &Path, paths: &[PathBuf]) -> Result {
     files::create_directories(directory)?;
     paths
         .iter()

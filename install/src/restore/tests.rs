@@ -3,7 +3,6 @@
 use base::files::{self, FileVisibility};
 use ceremony::cli::backup::read_backup;
 use cli_support::instance_files::entries;
-use operator_protocol::log_names::verifier_for_all_nodes;
 use state::testing::TestKeyMaterial;
 
 use super::dta::DtaRestore;
@@ -474,10 +473,9 @@ pub(super) fn with_restore_flags<T>(
     let source = BackupSource::locate(&args.path, None).unwrap();
     let configuration = source.read_configuration(None).unwrap().unwrap();
     let backup = read_backup(&source.state).unwrap();
-    let key = verifier_for_all_nodes(backup.chain(), backup.node_key());
 
     let restore = InstanceRestore::new(&args, source, configuration).unwrap();
-    test(&DtaRestore::new(&restore, backup, key, Vec::new()).unwrap())
+    test(&DtaRestore::new(&restore, backup, Vec::new()).unwrap())
 }
 
 #[test]
