@@ -29,7 +29,7 @@ use state::backup::StateBackup;
 
 use super::backup_source::BackupSource;
 use super::old_log::RestoredLogStart;
-use super::progress::{DtaFacts, DtaStep, RestoreStage, next_for_dta};
+use super::progress::{DtaFacts, DtaStep, RestoreStage, manifest_to_unlock, next_for_dta};
 use super::state_swap::{STATE_FILE, StagingDirs};
 use super::{InstanceRestore, RestoreArgs, config_files, print_losses};
 use crate::backup::{ConfigBackup, VKEY_FILE, print_what_to_keep};
@@ -316,16 +316,21 @@ impl<'a> DtaRestore<'a> {
     fn apply_flags(&self) -> Result {
         let flags = self.flags;
         self.ensure_anchor_matches()?;
+
+        // A history may be of a reshare that never took effect. The operator finds that out only at the unlock.
+        let is_other_history = manifest_to_unlock(&self.staging.new_log()?)?
+            .is_some_and(|hash| hash.0 != *self.manifest().hash().as_bytes());
+        let is_other_state = flags.new_hsm || is_other_history;
         let is_too_late = match self.log_start()? {
-            RestoredLogStart::Continued => flags.new_hsm || flags.log_is_lost,
-            RestoredLogStart::Restore => flags.new_hsm || flags.audit.is_some(),
+            RestoredLogStart::Continued => is_other_state || flags.log_is_lost,
+            RestoredLogStart::Restore => is_other_state || flags.audit.is_some(),
             RestoredLogStart::Recovery => false,
         };
         if is_too_late {
-            let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
+            let what = "the state is restored already, so a change of --audit, --history, --log-is-lost or \
+                --new-hsm cannot take effect";
             return Err(conflict(what).remedy_is(format!(
-                "omit the flag. If the authority has not started yet, you can also remove {}, and begin again with \
-                 --replace",
+                "run the command as before. To begin again, stop the instance's services, remove {}, and add --replace",
                 self.instance.etc(INTENT_FILE).display()
             )));
         }

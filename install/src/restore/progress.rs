@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use audit::EventName;
-use base::Result;
+use audit::{AuditEvent, EventName};
 use base::error::conflict;
+use base::{Hash, Result};
 use cli_support::operator_client::OperatorSocketArgs;
 use cli_support::{Instance, ServerRole};
 use operator_protocol::log_names::AUDIT_DIR;
@@ -198,7 +198,10 @@ impl RestoreStage {
             Self::Begun
         } else if facts::exists(&staging.arrived)? {
             Self::Arrived
-        } else if !is_unlocked && awaits_unlock(state_dir)? && has_state(state_dir)? {
+        } else if !is_unlocked
+            && manifest_to_unlock(&state_dir.join(AUDIT_DIR))?.is_some()
+            && has_state(state_dir)?
+        {
             Self::Active
         } else {
             Self::Over
@@ -206,18 +209,23 @@ impl RestoreStage {
     }
 }
 
-/// Whether the log has a restore or a recovery that no unlock has followed.
-fn awaits_unlock(state_dir: &Path) -> Result<bool> {
-    let mut awaits = false;
-    read_log(&state_dir.join(AUDIT_DIR), |entry| {
-        match entry.event {
-            Some(EventName::Restored | EventName::CeremonyRecover) => awaits = true,
-            Some(EventName::Unlocked) => awaits = false,
-            _ => {}
+/// The manifest of the log's restore or recovery, if no unlock has followed that.
+pub(super) fn manifest_to_unlock(log: &Path) -> Result<Option<Hash>> {
+    let mut found = None;
+    read_log(log, |entry| {
+        if entry.event == Some(EventName::Unlocked) {
+            found = None;
+        } else if entry.is_one_of(&[EventName::Restored, EventName::CeremonyRecover])
+            && let Ok(
+                AuditEvent::Restored { manifest, .. }
+                | AuditEvent::CeremonyRecover { manifest, .. },
+            ) = entry.event()
+        {
+            found = Some(manifest);
         }
         ControlFlow::Continue(())
     })?;
-    Ok(awaits)
+    Ok(found)
 }
 
 /// Whether the restore in an instance's record has ended without its command.

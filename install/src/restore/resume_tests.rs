@@ -15,7 +15,9 @@ fn take(dta: &TestDta, restore: &DtaRestore<'_>, step: DtaStep) -> Result {
         let hash = "00".repeat(32);
         let mut event = json!({ "event": name, "set": hash[..32], "epoch": 1, "m": 2, "n": 3, "generation": 0 });
         let members = match name {
-            "restored" => json!({ "backup": hash, "made": 0, "manifest": hash }),
+            "restored" => {
+                json!({ "backup": hash, "made": 0, "manifest": restore.manifest().hash() })
+            }
             _ => json!({ "session": "", "holders": [] }),
         };
         (event.as_object_mut().unwrap()).extend(members.as_object().unwrap().clone());

@@ -123,8 +123,10 @@ fn a_copy_from_before_a_reshare_is_restored_with_the_heirs_history_and_share() {
         .replace(&east.holder(), &HEIR.replace("stick", "../stick"));
     assert_output_contains(east.sh(&restore).failed(4), &format!("{ask}2-*.history"));
 
-    let restore = format!("{restore} --history ../stick/*.history");
+    let without_history = restore;
+    let restore = format!("{without_history} --history ../stick/*.history");
     east.sh(&restore).failed(WAITING);
+    assert_output_contains(east.sh(&without_history).failed(6), "To begin again");
     east.start();
     assert_output_contains(east.sh(&restore).ok(), "is restored and unlocked");
     assert_epoch_without_old_keys(&east, 2);
