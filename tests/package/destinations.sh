@@ -4,17 +4,15 @@
 # Needs root, FUSE, sshfs, sshd, restic and rclone. The backup host is an sshd on a loopback of the script's own.
 set -euo pipefail
 [ "${2:-}" = inside ] || exec unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$(realpath "$1")" inside
-DTA=$1 docs=$(realpath "$(dirname "$0")/../../docs")
+DTA=$1 source=$(realpath "$(dirname "$0")/../..")
 DIR=$(mktemp -d /var/tmp/dta-destinations.XXXXXX)
-. "$docs/../tests/compat/folders-lib.sh"
+. "$source/tests/compat/folders-lib.sh"
 trap '[ $? = 0 ] || tail -n 20 "$DIR/log" >&3; umount -l /mnt/backups || :; finish' EXIT
 chmod 755 "$DIR"
 cd "$DIR"
 exec 3>&1 >log 2>&1
 ok() { echo "ok $1" >&3; }
 fails() { ! "$@"; }
-# printed PATTERN: the lines of the page on backups that match.
-printed() { grep -E "$1" "$docs/guide/operations/backup.md"; }
 
 # --- The two machines' accounts and SSH keys, which exist only in these namespaces ---
 
@@ -74,7 +72,7 @@ restore_from() {
 
 # --- sshfs ---
 
-grep ^east@vault.example "$docs/guide/start/production.md" >fstab
+sed -n '/^east@vault.example/p' "$source/docs/guide/start/production.md" >fstab
 mount --all --fstab fstab
 dta backup east --copy-to /mnt/backups "${E[@]}"
 add_customer shop
@@ -97,9 +95,10 @@ ok "dta backup and the doctor give up on a stalled sshfs, and the next copy work
 rm -r home/east/backups
 echo "a password that is kept off both machines" >/var/lib/dta-copy/password
 export RESTIC_PASSWORD_FILE=/var/lib/dta-copy/password
-at_vault "$(printed '^restic .* init$')"
-printed '^restrict,command=' | sed "s|PUBLIC-KEY|$(<"$HOME/.ssh/id_ed25519.pub")|" >home/east/.ssh/authorized_keys
-printed '^#!/bin/sh$|^cd .* exec restic' | install /dev/stdin east/etc/dta/east/copy-backup
+at_vault "$(sed -n '/^restic .* init$/p' "$source/docs/guide/operations/backup.md")"
+sed -n '/^restrict,command=/p' "$source/docs/guide/operations/backup.md" |
+  sed "s|PUBLIC-KEY|$(<"$HOME/.ssh/id_ed25519.pub")|" >home/east/.ssh/authorized_keys
+sed -n '/^#!.bin.sh$/p; /^cd .* exec restic/p' "$source/docs/guide/operations/backup.md" | install /dev/stdin east/etc/dta/east/copy-backup
 (unset RESTIC_PASSWORD_FILE; dta backup east "${E[@]}"; add_customer mill)
 
 # The machine tries each way to delete that its key could offer.
@@ -113,6 +112,6 @@ ssh -n east@vault.example rm -r backups || :
 fails timeout 10 sftp -b - east@vault.example <<<"rm backups/config"
 [ -z "$(stored | comm -13 - before)" ]
 
-at_vault "$(printed '^restic .* restore latest')"
+at_vault "$(sed -n '/^restic .* restore latest/p' "$source/docs/guide/operations/backup.md")"
 restore_from home/east/east
 ok "the machine cannot erase restic's append-only copy, and the D-TA comes back from it"
