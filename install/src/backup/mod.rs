@@ -109,6 +109,10 @@ pub fn run_backup(
         }
         recovery_key::configure(&instance, file)?;
     }
+    if copy_to.is_some() && kind == InstanceKind::Login && !recovery_key::is_configured(&instance) {
+        let what = "without a recovery key, the copy would show everybody's name and address";
+        return Err(usage(what).remedy_is(recovery_key::setup_command(&instance)));
+    }
     let copy = copy_to.map(|directory| copy_target::set_directory(&instance, kind, directory));
     let copy = copy.transpose()?;
 
@@ -133,11 +137,7 @@ pub fn run_backup(
 fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Result {
     if !off_site::has_last_backup(&instance.backup_folder(kind)) {
         let what = format!("no complete backup has reached {}", copy.display());
-        let remedy = match kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
-            true => recovery_key::setup_command(instance),
-            false => off_site::remedy(instance, kind),
-        };
-        return Err(failed(what).remedy_is(remedy));
+        return Err(failed(what).remedy_is(off_site::remedy(instance, kind)));
     }
 
     let done = format!(

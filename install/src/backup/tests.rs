@@ -38,6 +38,19 @@ fn a_d_tas_backup_has_no_secret_even_if_the_operator_lists_it() {
 }
 
 #[test]
+fn a_login_service_without_a_recovery_key_begins_no_copy() {
+    let machine = TestMachine::with_login_files();
+    let args = InstanceArgs {
+        name: None,
+        root: machine.root.clone(),
+    };
+    let error = machine.assert_refuses("everybody's name", || {
+        run_backup(&args, None, Some(&machine.path("mnt")))
+    });
+    assert!(error.remedy().unwrap().contains("--recovery-key"));
+}
+
+#[test]
 fn a_private_key_is_left_out_in_any_encoding() {
     let machine = TestMachine::with_dta_files("");
     machine.write("etc/dta/east/backup-files", "kept.txt");
