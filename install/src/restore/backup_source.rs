@@ -9,6 +9,7 @@ use base::error::{ErrorContext, error_chain, failed, refused, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::{Error, Hash, Result};
 use ceremony::cli::backup::unusable_backup;
+use ceremony::rehearse::temp_dir::LockedTempDir;
 use cli_support::instance_files::entries;
 use cli_support::terminal_io::print_diagnostic;
 use cli_support::{Instance, InstanceKind};
@@ -17,7 +18,6 @@ use operator_protocol::log_names::AUDIT_DIR;
 use operator_protocol::records::RECORDS_DIR;
 use server_support::backup_stamps::BackupStampFile;
 use state::backup::{MAX_BACKUP_LEN, StateBackup};
-use tempfile::TempDir;
 
 use crate::backup::{
     self, BackupSet, ConfigBackup, LOG_DIRS, MAX_CONFIGURATION_LEN, OLD_LOGS_DIR, PIECES_DIR,
@@ -45,7 +45,7 @@ pub(super) struct BackupSource {
     index: Option<SignedIndex>,
     recovery_key: OnceCell<Identity>,
     /// Holds a decrypted database, or the logs that have been unpacked.
-    scratch: OnceCell<TempDir>,
+    scratch: OnceCell<LockedTempDir>,
 }
 
 impl BackupSource {

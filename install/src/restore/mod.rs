@@ -21,21 +21,20 @@ mod recovery;
 mod seal_key_check;
 mod state_swap;
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed, refused, usage};
 use base::files::low_level;
 use base::time::unix_seconds;
 use base::{Hash, Result};
+use ceremony::rehearse::temp_dir::{LockedTempDir, remove_abandoned};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::instance_files::create_error;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole, settings};
 use server_support::backup_stamps::{BackupStampFile, COPY_SETTINGS_FILE};
-use tempfile::TempDir;
 use zeroize::Zeroizing;
 
 pub use self::args::RestoreArgs;
@@ -53,6 +52,7 @@ use crate::{facts, steps};
 /// The ending that the destination's setting and `copy-backup` get below another root, so that a practice restore never
 /// writes to the real off-site backup.
 const DISABLED: &str = "disabled";
+const TEMP_PREFIX: &str = "dta-restore-";
 
 pub fn restore(args: &RestoreArgs) -> Result {
     let source = BackupSource::locate(&args.path, args.backup.as_deref())?;
@@ -203,7 +203,7 @@ impl<'a> InstanceRestore<'a> {
     }
 
     /// Writes the configuration below a temporary root, which is in memory because of a login's secrets.
-    fn write_to_temp_root(&self) -> Result<(TempDir, Instance)> {
+    fn write_to_temp_root(&self) -> Result<(LockedTempDir, Instance)> {
         let root = private_temp_dir(Path::new("/dev/shm"))?;
         let instance = Instance::at(&self.instance.name, root.path());
         let rewrites = self.configuration.rewrites_for_root(root.path());
@@ -515,12 +515,10 @@ fn is_same_path(one: &Path, other: &Path) -> bool {
     real_path(one) == real_path(other)
 }
 
-fn private_temp_dir(parent: &Path) -> Result<TempDir> {
-    let private = Permissions::from_mode(0o700);
-    tempfile::Builder::new()
-        .permissions(private)
-        .tempdir_in(parent)
-        .map_err(failed)
+/// Also removes what an interrupted restore has left in `parent`: a decrypted database, secrets, or a whole log.
+fn private_temp_dir(parent: &Path) -> Result<LockedTempDir> {
+    remove_abandoned(parent, TEMP_PREFIX);
+    LockedTempDir::create(parent, TEMP_PREFIX).map_err(failed)
 }
 
 #[cfg(test)]

@@ -538,6 +538,16 @@ pub(super) fn backed_up_login() -> (TestMachine, PathBuf, String) {
 }
 
 #[test]
+fn the_next_restore_removes_what_an_interrupted_one_has_decrypted() {
+    let machine = TestMachine::new();
+    let running = private_temp_dir(&machine.root).unwrap();
+    let left = machine.write(format!("{TEMP_PREFIX}killed/nightly.db"), "people");
+
+    private_temp_dir(&machine.root).unwrap();
+    assert!(!left.exists() && running.path().exists());
+}
+
+#[test]
 fn a_login_service_with_a_database_or_only_its_anchor_is_not_replaced() {
     let (machine, folder, key) = backed_up_login();
     for name in ["login.db", "login.anchor"] {
