@@ -90,11 +90,6 @@ impl Destination {
         let folder = self.folder();
         let found = read_files(&folder, &folder);
 
-        if found.len() > self.files.len() {
-            let text = format!("[{} new files off-site]", found.len() - self.files.len());
-            super::machine::log(self.machine.parent().unwrap(), &text);
-        }
-
         // A copy that was cut short may be completed, and nothing else may change.
         for (path, kept) in &self.files {
             assert!(

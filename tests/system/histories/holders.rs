@@ -156,7 +156,7 @@ impl Holders {
         self.awaits_drill |= printed.contains(DESTROY_AFTER_DRILL);
 
         let saved = self.files(KEPT, "history");
-        if printed.contains(KEEP_HISTORY) && std::env::var_os("DTA_TEST_NO_HISTORY").is_none() {
+        if printed.contains(KEEP_HISTORY) {
             self.histories = saved;
             return;
         }

@@ -190,13 +190,7 @@ pub(super) fn log(top: &Path, text: &str) {
         .create(true)
         .append(true)
         .open(top.join(COMMAND_LOG));
-    let mut file = file.unwrap();
-    writeln!(file, "{text}").unwrap();
-    if std::env::var_os("DTA_TEST_LOGS").is_some() {
-        let stat = fs::read_to_string("/proc/self/stat").unwrap();
-        let ticks = Vec::from_iter(stat.split(' ').skip(13).take(4));
-        writeln!(file, "@ticks {}", ticks.join(" ")).unwrap();
-    }
+    writeln!(file.unwrap(), "{text}").unwrap();
 }
 
 pub(super) fn last_commands(top: &Path) -> String {

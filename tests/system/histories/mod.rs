@@ -86,10 +86,6 @@ fn holds_for(seed: u64) -> bool {
         history.end();
     }));
 
-    if let Ok(logs) = std::env::var("DTA_TEST_LOGS") {
-        let script = format!("mkdir -p {logs}/{seed}; cp *.log live/*.log {logs}/{seed}");
-        machine::sh(directory.path(), &script);
-    }
     if let Err(panic) = &outcome {
         println!(
             "\n{}\nDTA_TEST_HISTORIES={seed} has failed after these steps:\n  {}\n{}\n",

@@ -219,10 +219,6 @@ impl StepGenerator {
 impl Operation {
     /// About how many writes and syncs this makes, as the command log shows. Bad luck that is due after the last one never comes.
     fn writes(self) -> usize {
-        let name = format!("{self:?}").replace(|c: char| !c.is_alphabetic(), "");
-        if let Ok(writes) = std::env::var(format!("DTA_TEST_WRITES_{name}")) {
-            return writes.parse().unwrap();
-        }
         match self {
             Self::Cancel | Self::Drill | Self::Forget | Self::ReplaceHolder(_) => 16,
             Self::Backup => 70,
