@@ -367,12 +367,10 @@ impl<'a> RestoreRun<'a> {
                 self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
             AuditLogSurvival::CopySurvives(copy) => {
-                let records = LogRecords::read(
-                    copy,
-                    self.request.backup,
-                    self.keys.chain.current(),
-                    &signer.verifier,
-                )?;
+                // The copy may be as old as the backup, whose HSM may have been removed since.
+                let (backup, chain) = (self.request.backup, &self.keys.chain);
+                let key = verifier_for_all_nodes(chain, backup.node_key());
+                let records = LogRecords::read(copy, backup, chain.current(), &key)?;
                 self.start_new_log(&directory, signer, at_backup, anchored, records)
             }
         }
