@@ -714,7 +714,7 @@ fn a_restore_shows_the_signed_date_of_a_backup() {
     let made = json(east.sh(check))["made"].clone();
 
     east.sh(r#"sed -i 's/"made": [0-9]*/"made": 4000000000/' ../copy/*.config; grep -q 4000000000 ../copy/*.config
-               rm ../copy/*.index"#)
+               dta audit archive --log ../copy --out ../copy; rm ../copy/*.index"#)
         .ok();
     assert_eq!(json(east.sh(check))["made"], made);
 }
