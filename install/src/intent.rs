@@ -18,6 +18,7 @@ use quorum::FormatVersion1;
 use serde::{Deserialize, Serialize};
 
 use crate::facts;
+use crate::writing::remove_if_exists;
 
 pub(crate) const INTENT_FILE: &str = "intent.json";
 /// The record's name, and then the names of the markers that releases up to 0.10.0 wrote in its place.
@@ -140,7 +141,7 @@ impl IntentRecord {
 
     fn remove(&self, names: &[&str]) -> Result {
         for path in names.iter().rev().map(|name| self.instance.etc(name)) {
-            low_level::remove_if_exists(&path).map_err(create_error(&path))?;
+            remove_if_exists(&path)?;
         }
         Ok(())
     }

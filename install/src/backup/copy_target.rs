@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use base::files::low_level;
 use base::paths::shell_quote;
-use cli_support::instance_files::create_error;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND};
 use serde::{Deserialize, Serialize};
 use server_support::backup_stamps::{BackupStamp, BackupStampFile, COPY_SETTINGS_FILE};
@@ -17,6 +15,7 @@ use super::copy_program::CopyProgram;
 use super::mount_task::MountTask;
 use super::off_site::lock;
 use super::watchdog::STALL_TIMEOUT;
+use crate::writing::remove_if_exists;
 
 /// The contents of `backup.toml`.
 #[derive(Serialize, Deserialize)]
@@ -100,7 +99,7 @@ pub(super) fn set_directory(
     // The record of another destination would pass for this one's. A damaged setting may be replaced.
     if !is_directory(instance, &directory).unwrap_or(false) {
         let record = BackupStampFile::LastOffsiteCopy.path(&instance.backup_folder(kind));
-        low_level::remove_if_exists(&record).map_err(create_error(&record))?;
+        remove_if_exists(&record)?;
     }
     write_setting(instance, directory)?;
     Ok(copy)
@@ -119,7 +118,7 @@ fn write_setting(instance: &Instance, copy_to: PathBuf) -> Result {
     instance.write_file(&path, text.as_bytes(), ("root", None), 0o644)?;
 
     let program = instance.etc(OFFSITE_BACKUP_COMMAND);
-    low_level::remove_if_exists(&program).map_err(create_error(&program))
+    remove_if_exists(&program)
 }
 
 #[cfg(test)]

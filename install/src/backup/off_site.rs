@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::Result;
 use base::error::{ErrorContext, failed, refused, usage};
-use base::files::{self, FileVisibility};
+use base::files;
 use base::time::unix_seconds;
 use cli_support::terminal_io::print_diagnostic;
 use cli_support::{Instance, InstanceArgs, InstanceKind, output};
@@ -21,6 +21,7 @@ use super::mount_task::MountTask;
 use super::watchdog::STALL_TIMEOUT;
 use super::{BackupSet, backup_command, find_instance_with_folder, restore_prerequisites};
 use crate::steps;
+use crate::writing::write_public;
 
 /// Record that the backup folder has just been copied off this machine.
 ///
@@ -206,12 +207,7 @@ fn record(instance: &Instance, kind: InstanceKind, mut stamp: Option<BackupStamp
 }
 
 pub(super) fn write_stamp(file: &Path, stamp: Option<&BackupStamp>) -> Result {
-    let line = stamp.map(BackupStamp::to_line).unwrap_or_default();
-    Ok(files::replace(
-        file,
-        line.as_bytes(),
-        FileVisibility::Public,
-    )?)
+    write_public(file, stamp.map_or_default(BackupStamp::to_line))
 }
 
 /// Fails if the configured copy cannot work, or its directory does not return the backup that is recorded as copied.

@@ -25,6 +25,7 @@ use zeroize::Zeroizing;
 
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::CustomerRegistrationRequest;
+use crate::writing::{remove_if_exists, write_for_caller};
 use crate::{facts, steps};
 
 /// The file with the public half, in the login service's directory.
@@ -96,11 +97,7 @@ pub(crate) fn configure(instance: &Instance, source: &Path) -> Result {
     }
 
     let text = format!("{remark}{public}\n");
-    Ok(files::replace(
-        &instance.etc(PUBLIC_KEY_FILE),
-        text.as_bytes(),
-        FileVisibility::Secret,
-    )?)
+    write_for_caller(&instance.etc(PUBLIC_KEY_FILE), text.as_bytes())
 }
 
 /// Takes over the recovery key of another machine of this login service, if both machines have one. `first` is a copy
@@ -112,11 +109,7 @@ pub(crate) fn copy_from_peer(instance: &Instance, first: &Path) -> Result {
     }
 
     let text = files::read(&theirs, MAX_KEY_FILE_LEN)?;
-    Ok(files::replace(
-        &instance.etc(PUBLIC_KEY_FILE),
-        &text,
-        FileVisibility::Secret,
-    )?)
+    write_for_caller(&instance.etc(PUBLIC_KEY_FILE), &text)
 }
 
 /// Marks the last backup and its off-site copy as outdated. The state digest cannot cover the recovery key, because the
@@ -147,19 +140,15 @@ fn generate(instance: &Instance, file: &Path) -> Result {
     // A killed run may have left its key in a draft. Other drafts in this directory are not the login's.
     for draft in DraftFile::leftovers_in(low_level::parent_directory(file)) {
         if files::read(&draft, MAX_KEY_FILE_LEN).is_ok_and(|it| it.starts_with(remark.as_bytes())) {
-            low_level::remove_if_exists(&draft)
-                .map_err(cli_support::instance_files::create_error(&draft))?;
+            remove_if_exists(&draft)?;
         }
     }
 
     let key = x25519::generate().to_string();
     let owner = owner_remark(instance).unwrap_or_default();
     let text = ZeroizingText::new([remark.as_str(), &owner, key.expose_secret(), "\n"].concat());
-    Ok(files::create(
-        file,
-        text.as_bytes(),
-        FileVisibility::Secret,
-    )?)
+    files::create(file, text.as_bytes(), FileVisibility::Secret)?;
+    Ok(())
 }
 
 /// The line that ties a generated key to one login service. A later one may have the same name, but has another

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{failed, refused};
-use base::files::{self, FileVisibility};
+use base::files;
 use base::paths::shell_quote;
 use base::text::MAX_FILE_LEN;
 use ceremony::cli::backup::read_backup;
@@ -24,6 +24,7 @@ use server_support::backup_stamps::BackupStampFile;
 use super::capture::{hsm_files, real_path};
 use super::{BackupSet, ConfigBackup, MAX_CONFIGURATION_LEN, lock_folder, recovery_key};
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
+use crate::writing::write_public;
 
 /// In a D-TA's folder: the [`RestorePrerequisite::record_line`] of each item that the operator has kept.
 pub(super) const RECORD_FILE: &str = "kept";
@@ -306,11 +307,7 @@ pub(super) fn record(instance: &Instance, names: &[String]) -> Result {
         lines.extend(named.map(RestorePrerequisite::record_line));
 
         let text = String::from_iter(lines.into_iter().map(|line| line + "\n"));
-        Ok(files::replace(
-            &folder.join(RECORD_FILE),
-            text.as_bytes(),
-            FileVisibility::Public,
-        )?)
+        write_public(&folder.join(RECORD_FILE), text)
     })
 }
 

@@ -26,8 +26,7 @@ use super::{
 };
 use crate::setup_args::existing_file;
 use crate::steps;
-use crate::writing::write_private;
-use crate::writing::write_public;
+use crate::writing::{write_private, write_public};
 
 /// certbot tells its hooks by this variable where the renewed files are.
 const CERTBOT_VARIABLE: &str = "RENEWED_LINEAGE";

@@ -7,9 +7,9 @@ mod self_signed;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::writing::write_public;
+use crate::writing::{write_for_caller, write_public};
 use base::error::refused;
-use base::files::{self, FileVisibility};
+use base::files;
 use base::text::MAX_FILE_LEN;
 use base::{Error, ExitKind, Result};
 use cli_support::instance_files::{can_read, create_error, may_exist};
@@ -64,11 +64,7 @@ impl ServiceFile {
 
         if !files::exists(destination)? {
             fs::create_dir_all(instance.config_dir()).map_err(create_error(destination))?;
-            files::replace(
-                destination,
-                &files::read(source, MAX_FILE_LEN)?,
-                FileVisibility::Secret,
-            )?;
+            write_for_caller(destination, &files::read(source, MAX_FILE_LEN)?)?;
             let note = format!(
                 "{user} cannot read {}, so the file was copied. After each renewal, run `dta certificate install`.",
                 source.display()

@@ -264,11 +264,8 @@ impl DevInstance {
     }
 
     fn write(&self, name: &str, contents: &[u8]) -> Result {
-        Ok(files::create(
-            &self.directory.join(name),
-            contents,
-            FileVisibility::Secret,
-        )?)
+        files::create(&self.directory.join(name), contents, FileVisibility::Secret)?;
+        Ok(())
     }
 }
 

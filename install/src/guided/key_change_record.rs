@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::error::failed;
-use base::files::{self, FileVisibility};
+use base::files;
 use base::text::MAX_FILE_LEN;
 use base::{Hash, Result};
 use cli_support::{Instance, ServerRole};
@@ -21,7 +21,7 @@ use crate::backup::file_name;
 use crate::facts;
 use crate::registration::CustomerRegistrationRequest;
 use crate::setup::key_set;
-use crate::writing::write_public;
+use crate::writing::{write_for_caller, write_public};
 
 const FILE: &str = "new-keys.json";
 /// The signing key that waits for the answers. Its ending keeps it out of backups, whose recovery key may be stolen too.
@@ -131,11 +131,7 @@ impl KeyChangeRecord {
     ) -> Result<Self> {
         key_set::delete_drafts(instance)?;
         let pem = key.to_pem().map_err(failed)?;
-        files::replace(
-            &instance.etc(PENDING_KEY_FILE),
-            pem.as_bytes(),
-            FileVisibility::Secret,
-        )?;
+        write_for_caller(&instance.etc(PENDING_KEY_FILE), pem.as_bytes())?;
 
         let change = Self {
             v: FormatVersion1,

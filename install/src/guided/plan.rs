@@ -233,11 +233,8 @@ impl CeremonyPlanner<'_> {
                 "remove the plan file. To use the existing plan instead, omit the flags that specify holders or approvers",
             ).map(drop);
         }
-        Ok(files::create(
-            self.file,
-            &self.draft()?,
-            FileVisibility::Public,
-        )?)
+        files::create(self.file, &self.draft()?, FileVisibility::Public)?;
+        Ok(())
     }
 
     /// Refuses flags that contradict the plan. Returns the plan.

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use audit::VerifierKey;
 use audit::files::anchor_path;
 use base::error::{conflict, error_chain, failed, refused, usage};
-use base::files::{self, FileVisibility};
 use base::plural::pluralise;
 use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
@@ -38,6 +37,7 @@ use crate::hsms::other_sockets;
 use crate::intent::INTENT_FILE;
 use crate::steps::{self, DtaSubprocess, print_heading};
 use crate::unlock::{GuidedUnlock, ScriptedHolderKey, pair_with_passphrases};
+use crate::writing::write_public;
 
 const MANUAL_RESTORE_HINT: &str = "If a D-TA's files are not in /etc/dta/NAME, use `dta ceremony restore`, or `dta ceremony recover` for a new HSM \
     (docs/guide/operations/restore.md)";
@@ -609,12 +609,7 @@ impl<'a> DtaRestore<'a> {
         crate::setup::create_socket_directory(instance)?;
         self.restore.write_files()?;
         if self.history.is_some() {
-            let nodes = self.key.to_file();
-            files::replace(
-                &instance.etc(VKEY_FILE),
-                nodes.as_bytes(),
-                FileVisibility::Public,
-            )?;
+            write_public(&instance.etc(VKEY_FILE), self.key.to_file())?;
         }
         for name in &self.restore.configuration.hsm_instances {
             crate::setup::create_socket_directory(&Instance::at(name, &instance.root))?;

@@ -23,6 +23,7 @@ use super::{InstanceRestore, config_files, print_losses};
 use crate::setup::login::{DATABASE_CA, DATABASE_PASSWORD, create_directories};
 use crate::setup_args::ensure_same_database;
 use crate::steps::{self, print_heading};
+use crate::writing::write_private;
 use crate::{accept_log, customer_client, facts};
 
 const NEW_DATABASE_HINT: &str = "For a new database, pass what has changed: --database, --database-password-file or --database-ca-file";
@@ -393,28 +394,18 @@ impl PostgresArgs {
             table["url"] = toml_edit::value(url);
         }
         if let Some(given) = &self.database_password_file {
-            instance.write_file(
-                &instance.etc(DATABASE_PASSWORD),
-                &files::read_secret(given, 1_024)?,
-                (VERIFIER_USER, None),
-                0o600,
-            )?;
+            let password = files::read_secret(given, 1_024)?;
+            let copy = instance.etc(DATABASE_PASSWORD);
+            write_private(instance, &copy, &password, VERIFIER_USER)?;
             table["password_file"] = toml_edit::value(DATABASE_PASSWORD);
         }
         if let Some(given) = &self.database_ca_file {
-            instance.write_file(
-                &instance.etc(DATABASE_CA),
-                &files::read(given, MAX_FILE_LEN)?,
-                ("root", None),
-                0o644,
-            )?;
+            let ca = files::read(given, MAX_FILE_LEN)?;
+            instance.write_file(&instance.etc(DATABASE_CA), &ca, ("root", None), 0o644)?;
             table["ca_file"] = toml_edit::value(DATABASE_CA);
         }
 
-        Ok(files::replace_like(
-            &file,
-            document.to_string().as_bytes(),
-            &file,
-        )?)
+        files::replace_like(&file, document.to_string().as_bytes(), &file)?;
+        Ok(())
     }
 }

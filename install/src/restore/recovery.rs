@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::failed;
-use base::files::{self, FileVisibility};
+use base::files;
 use base::text::MAX_FILE_LEN;
 use ceremony::recover::read_pins;
 use ceremony::restore::LogRecords;
@@ -18,6 +18,7 @@ use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
 use crate::setup_args::{existing_file, flag_or_prompt};
 use crate::steps::DtaSubprocess;
 use crate::unlock::find_share_file;
+use crate::writing::write_public;
 
 const PINS: RequiredInput = RequiredInput {
     what: "a customer.toml to verify the backup against",
@@ -178,12 +179,8 @@ impl DtaRestore<'_> {
 
         let installed = self.instance.etc(VKEY_FILE);
         self.save_original(&installed)?;
-        files::replace(
-            &installed,
-            &files::read(&records.join(VKEY_FILE), MAX_FILE_LEN)?,
-            FileVisibility::Public,
-        )?;
-        Ok(())
+        let key = files::read(&records.join(VKEY_FILE), MAX_FILE_LEN)?;
+        write_public(&installed, key)
     }
 
     pub(super) fn print_steps_after_recovery(&self) {

@@ -16,7 +16,7 @@ use login_server::verifier::{Config, LoadedVerifierConfig};
 use toml_edit::DocumentMut;
 
 use crate::facts;
-use crate::writing::{write_private, write_public};
+use crate::writing::{remove_if_exists, write_private, write_public};
 
 /// In a login's directory, while a change is not finished: the files of the old keys, one name a line.
 pub(crate) const OLD_KEYS_FILE: &str = "old-keys";
@@ -96,7 +96,7 @@ pub(crate) fn finalise(instance: &Instance) -> Result {
     if instance.setting(ServerRole::Verifier, "customer")? == [NEXT_CUSTOMER] {
         // These are about the last split of the old key.
         for record in ["split", "old"].map(|ending| usual.with_added_extension(ending)) {
-            low_level::remove_if_exists(&record).map_err(create_error(&record))?;
+            remove_if_exists(&record)?;
         }
         write_public(&usual, files::read(&next, MAX_FILE_LEN)?)?;
         instance.update_settings(
@@ -105,14 +105,14 @@ pub(crate) fn finalise(instance: &Instance) -> Result {
         )?;
     }
 
-    low_level::remove_if_exists(&next).map_err(create_error(&next))?;
+    remove_if_exists(&next)?;
     delete_drafts(instance)
 }
 
 /// A killed run may have left a private key in a draft, where it would outlast the key's own file.
 pub(crate) fn delete_drafts(instance: &Instance) -> Result {
     for draft in DraftFile::leftovers_in(&instance.config_dir()) {
-        low_level::remove_if_exists(&draft).map_err(create_error(&draft))?;
+        remove_if_exists(&draft)?;
     }
     Ok(())
 }
@@ -149,7 +149,7 @@ pub(crate) fn delete_old(instance: &Instance) -> Result {
     }
 
     let list = instance.etc(OLD_KEYS_FILE);
-    low_level::remove_if_exists(&list).map_err(create_error(&list))
+    remove_if_exists(&list)
 }
 
 /// The path by which a file in the instance's directory names `file`. A restore may put that directory below another

@@ -12,10 +12,8 @@ mod progress;
 mod screens;
 
 use base::error::{conflict, failed, waiting};
-use base::files::low_level;
 use base::{Hash, Result};
 use cli_support::confirmation::{Question, confirm};
-use cli_support::instance_files::create_error;
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole};
 use client::{Client, DtaSelection, failure};
@@ -44,7 +42,7 @@ use crate::login_selector::REQUEST_FILE;
 use crate::registration::RegistrationAnswer;
 use crate::setup::key_set::{self, OLD_KEYS_FILE};
 use crate::steps::{self, print_heading};
-use crate::writing::write_public;
+use crate::writing::{remove_if_exists, write_public};
 
 const REQUEST_COMMAND: &str = "dta login request --new-keys";
 const DAYS_TO_MOVE: u32 = 30;
@@ -199,7 +197,7 @@ fn tidy_files(
         write_public(&instance.etc(REQUEST_FILE), record.request.to_armour())?;
     }
     let pending = instance.etc(PENDING_KEY_FILE);
-    low_level::remove_if_exists(&pending).map_err(create_error(&pending))
+    remove_if_exists(&pending)
 }
 
 fn delete_old_keys(instance: &Instance, config: &Config, agreed: &ConfirmedKeyChange) -> Result {
