@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::{error_chain, refused};
 use base::plural::{pluralise, pluralise_with};
+use cli_support::VERIFIER_USER;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{ServerRole, VERIFIER_USER};
-use client::{Client, Config, LogReview, failure};
+use client::{Client, LogReview, failure};
 use login::email::format_time;
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{self, VerifierStatus, database};
@@ -17,6 +17,7 @@ use server_support::file_ownership::ChownOnDrop;
 use server_support::process::run_blocking;
 use wire::api::{NewLogCause, NewLogInfo};
 
+use crate::facts;
 use crate::login_selector::LoginSelector;
 
 /// Accept that a D-TA has begun a new audit log, after its restore or recovery.
@@ -65,7 +66,7 @@ struct LogAcceptanceArgs {
 
 pub fn accept_log(args: &CustomerAcceptLogArgs) -> Result {
     let path = cli_support::customer_config(args.config.as_deref());
-    let mut config = Config::load(path).map_err(failure::from_config_error)?;
+    let mut config = facts::pins(path)?;
     login_server::http_client::use_proxy_beside(path);
     config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
 
@@ -100,7 +101,7 @@ pub fn accept_log(args: &CustomerAcceptLogArgs) -> Result {
 pub(crate) fn accept_for_login(args: &LoginAcceptLogArgs) -> Result {
     let instance = args.which.find_configured()?;
     cli_support::instance_files::set_default_umask();
-    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let config = facts::verifier_config(&instance)?;
     let seen = config.state_dir.join(database::SEEN_DIR);
     let reviews = instance.run_as_user(VERIFIER_USER, || {
         args.decision
@@ -133,7 +134,7 @@ pub(crate) fn accept_for_login(args: &LoginAcceptLogArgs) -> Result {
 /// The D-TAs that answer, and whose log is not the one that this login has seen.
 pub(crate) fn dtas_with_refused_log(instance: &cli_support::Instance) -> Result<Vec<String>> {
     client::outbound::use_settings_in(&instance.config_dir());
-    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let config = facts::verifier_config(instance)?;
     instance.run_as_user(VERIFIER_USER, || {
         let client = build_client(&config, Some(config.state_dir.join(database::SEEN_DIR)))?;
         let mut refused = Vec::new();
@@ -147,7 +148,7 @@ pub(crate) fn dtas_with_refused_log(instance: &cli_support::Instance) -> Result<
 }
 
 fn build_client(login: &verifier::Config, seen_dir: Option<PathBuf>) -> Result<Client> {
-    let mut customer = Config::load(&login.customer).map_err(failure::from_config_error)?;
+    let mut customer = facts::pins(&login.customer)?;
     customer.seen_dir = seen_dir.unwrap_or(customer.seen_dir);
     Client::new(customer).map_err(failure::from_client_error)
 }

@@ -9,12 +9,11 @@ use cli_support::{Instance, ServerRole, terminal_io};
 use client::{Client, Config, RequestRecord, RequestRecordFiles, RequestRecordStore, failure};
 use login_server::verifier::CommandRequestRecorder;
 
+use crate::facts;
+
 /// The client for the `customer.toml` at `path`.
 pub fn open(path: &Path) -> Result<Client> {
-    connect(
-        Config::load(path).map_err(failure::from_config_error)?,
-        path,
-    )
+    connect(facts::pins(path)?, path)
 }
 
 /// The client for a configuration that was made from the file at `path`.

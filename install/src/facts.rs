@@ -11,7 +11,8 @@ use std::path::Path;
 pub(crate) use base::files::exists;
 use base::{Result, files};
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::{Instance, InstanceKind};
+use cli_support::{Instance, InstanceKind, ServerRole};
+use login_server::verifier;
 use operator_protocol::operator::StatusReport;
 use quorum::ManifestChain;
 use state::{StateDir, StateError};
@@ -55,6 +56,16 @@ pub(crate) fn state_chain(
 ) -> Result<Result<ManifestChain, StateError>> {
     let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
     instance.run_as_user(InstanceKind::Dta.user(), open)
+}
+
+pub(crate) fn verifier_config(instance: &Instance) -> Result<verifier::Config> {
+    let file = instance.config_file(ServerRole::Verifier);
+    Ok(verifier::Config::read(&file)?)
+}
+
+/// The D-TAs and the signing key that a `customer.toml` pins.
+pub(crate) fn pins(customer: &Path) -> Result<client::Config> {
+    client::Config::load(customer).map_err(client::failure::from_config_error)
 }
 
 /// False only if `path` is known to be no file. For a caller that goes on to read it, and so reports an error.

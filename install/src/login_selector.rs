@@ -7,7 +7,6 @@ use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
 use login::settings::Origin;
 
 use crate::registration::CustomerRegistrationRequest;
-use crate::steps;
 
 /// A login keeps its request in its directory under this name, to check the answers against it.
 pub(crate) const REQUEST_FILE: &str = "request.txt";
@@ -79,9 +78,6 @@ fn issuer_of(instance: &Instance) -> Result<Option<Origin>> {
     if let Some(issuer) = instance.setting(ServerRole::Verifier, "issuer")?.pop() {
         return Ok(issuer.parse().ok());
     }
-    let request = steps::read_armoured(
-        &instance.etc(REQUEST_FILE),
-        CustomerRegistrationRequest::from_armour,
-    );
+    let request = CustomerRegistrationRequest::read(&instance.etc(REQUEST_FILE));
     Ok(request.ok().map(|request| request.issuer))
 }

@@ -46,6 +46,10 @@ pub struct RegistrationAnswer {
 }
 
 impl CustomerRegistrationRequest {
+    pub(crate) fn read(file: &Path) -> Result<Self> {
+        crate::steps::read_armoured(file, Self::from_armour)
+    }
+
     pub fn from_armour(text: &[u8]) -> Result<Self> {
         let remedy = "pass the text that `dta login request` has printed";
         let request: Self = read(ArmourKind::LoginRequest, text, remedy)?;

@@ -257,7 +257,7 @@ pub(crate) fn unused_path(directory: &Path, prefix: &str) -> Result<PathBuf> {
 
 /// `None` unless the verifier answers.
 pub(crate) fn login_status(instance: &Instance) -> Option<verifier::VerifierStatus> {
-    let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier)).ok()?;
+    let config = facts::verifier_config(instance).ok()?;
     verifier::call_verifier(&config, &LoginOperatorRequest::Status).ok()
 }
 

@@ -35,9 +35,9 @@ use super::configuration::{
     BackedUpContent, BackedUpFile, ConfigBackup, UNITS_DIR, hsm_drop_ins, is_unit_of,
 };
 use crate::certificate::CA_FILE;
+use crate::facts;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::registration::CustomerRegistrationRequest;
-use crate::{facts, steps};
 
 /// A directory with more files than this holds something other than configuration.
 const MAX_FILES: usize = 10_000;
@@ -210,9 +210,7 @@ fn is_dta_file(file: &Path) -> bool {
         // A spare HSM's or a second proxy's configuration. Both formats refuse keys that they do not know.
         Some("toml") => hsm::Config::read(file).is_ok() || load::<proxy::Config>(file).is_ok(),
         Some("plan") => ceremony::cli::current_set_plan::read(file).is_some(),
-        Some("request") => {
-            steps::read_armoured(file, CustomerRegistrationRequest::from_armour).is_ok()
-        }
+        Some("request") => CustomerRegistrationRequest::read(file).is_ok(),
         _ => false,
     }
 }

@@ -12,7 +12,7 @@ use base::error::{ErrorContext, error_chain, failed};
 use base::time::unix_seconds;
 use cli_support::operator_client::{OperatorSocketArgs, problem_error};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceArgs, InstanceKind, ServerRole};
+use cli_support::{Instance, InstanceArgs, InstanceKind};
 use login::{EventFilter, LoginEvent};
 use login_server::verifier;
 use login_server::verifier::operator::LoginOperatorRequest;
@@ -25,7 +25,7 @@ use super::{
     BackupScope, BackupSet, add_set, backup_command, find_instance_with_folder, off_site,
     print_what_to_keep,
 };
-use crate::intent;
+use crate::{facts, intent};
 
 /// In seconds. Each backup of a login service copies its whole database, so a busy help desk must not start one a minute.
 const MIN_RESTRICTION_BACKUP_AGE: u64 = 240;
@@ -247,7 +247,7 @@ fn lacks_restriction(instance: &Instance) -> bool {
         .ok()
         .and_then(|sets| sets.last()?.time())
         .unwrap_or(0);
-    let Ok(config) = verifier::Config::read(&instance.config_file(ServerRole::Verifier)) else {
+    let Ok(config) = facts::verifier_config(instance) else {
         return false;
     };
 

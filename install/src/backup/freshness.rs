@@ -7,10 +7,11 @@ use std::path::Path;
 
 use base::Hash;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::{Instance, InstanceKind, ServerRole};
-use login_server::verifier;
+use cli_support::{Instance, InstanceKind};
 use operator_protocol::operator::AuthorityState;
 use server_support::backup_stamps::BackupStampFile;
+
+use crate::facts;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupFreshness {
@@ -55,7 +56,7 @@ impl LiveStateSummary {
     }
 
     fn query_login(instance: &Instance) -> Option<Self> {
-        let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier)).ok()?;
+        let config = facts::verifier_config(instance).ok()?;
         Some(Self {
             state_digest: config.fingerprint().ok(),
             ..Self::default()

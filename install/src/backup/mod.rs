@@ -66,6 +66,7 @@ use self::freshness::BackupFreshness;
 pub use self::index::{BackupIndex, SignedIndex};
 pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
+use crate::facts;
 
 /// The file with the log's verifier key, in a D-TA's directory.
 pub(crate) const VKEY_FILE: &str = "authority.vkey";
@@ -342,7 +343,7 @@ struct LoginKeys {
 
 impl LoginKeys {
     fn read(instance: &Instance) -> Result<Self> {
-        let config = verifier::Config::read(&instance.config_file(ServerRole::Verifier))?;
+        let config = facts::verifier_config(instance)?;
         Ok(Self {
             state_digest: config.fingerprint(),
             recipient: recovery_key::recipient(instance)?,
@@ -353,7 +354,7 @@ impl LoginKeys {
 
 fn write_login(login: LoginKeys, set: &BackupSet, configuration: Result<ConfigBackup>) -> Result {
     let id_file = set.state_file().with_file_name(INSTANCE_ID_FILE);
-    if !crate::facts::exists(&id_file)? {
+    if !facts::exists(&id_file)? {
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| failed(error.to_string()))?;
         let line = hex::encode(id) + "\n";

@@ -23,10 +23,10 @@ use server_support::backup_stamps::BackupStampFile;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
+use crate::facts;
 use crate::login_selector::REQUEST_FILE;
 use crate::registration::CustomerRegistrationRequest;
 use crate::writing::{remove_if_exists, write_for_caller};
-use crate::{facts, steps};
 
 /// The file with the public half, in the login service's directory.
 pub(crate) const PUBLIC_KEY_FILE: &str = "recovery.pub";
@@ -155,7 +155,7 @@ fn generate(instance: &Instance, file: &Path) -> Result {
 /// signing key.
 fn owner_remark(instance: &Instance) -> Option<String> {
     let file = instance.etc(REQUEST_FILE);
-    let request = steps::read_armoured(&file, CustomerRegistrationRequest::from_armour).ok()?;
+    let request = CustomerRegistrationRequest::read(&file).ok()?;
     let hash = hex::encode(Sha256::digest(&request.key));
     Some(format!(
         "# Generated for the signing key {}.\n",

@@ -23,7 +23,6 @@ use crate::certificate::{
     TlsListenerConfig, is_trusted, proxy_ca, read_ca_pem, record_ca, recorded_ca,
 };
 use crate::registration::{CustomerRegistrationRequest, RegistrationAnswer};
-use crate::steps;
 use crate::writing::write_public;
 
 const ROLES: [KeyRole; 4] = [
@@ -64,7 +63,7 @@ pub struct CustomerAcceptArgs {
 pub fn accept(args: &CustomerAcceptArgs) -> Result {
     terminal_io::redirect_to_stderr();
     let out = ArmourOutput::new(args.out.as_deref(), ArmourKind::LoginAnswer)?;
-    let request = steps::read_armoured(&args.request, CustomerRegistrationRequest::from_armour)?;
+    let request = CustomerRegistrationRequest::read(&args.request)?;
     let instance = args.socket.instance()?;
 
     // The answer warns the customer of a trial, so an unreadable hsm.toml must not pass for a real HSM's.
@@ -246,7 +245,7 @@ fn accepted_request(
     name: &str,
 ) -> Option<CustomerRegistrationRequest> {
     let file = request_file(instance?, name);
-    steps::read_armoured(&file, CustomerRegistrationRequest::from_armour).ok()
+    CustomerRegistrationRequest::read(&file).ok()
 }
 
 /// The latest other customer of the request's login service. It has the same address, or the same name up to the number

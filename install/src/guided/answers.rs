@@ -25,7 +25,7 @@ pub(super) struct ReceivedAnswer {
 /// The login service's request, if it has made one.
 pub(super) fn find_request(instance: &Instance) -> Result<Option<CustomerRegistrationRequest>> {
     let file = instance.etc(REQUEST_FILE);
-    let read = || steps::read_armoured(&file, CustomerRegistrationRequest::from_armour);
+    let read = || CustomerRegistrationRequest::read(&file);
     facts::exists(&file)?.then(read).transpose()
 }
 

@@ -10,7 +10,7 @@ use base::error::{conflict, failed, usage, waiting};
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use cli_support::{Instance, InstanceKind, ServerRole, settings};
+use cli_support::{Instance, InstanceKind, settings};
 use client::config::DtaPins;
 use client::{CapabilitySurvey, Client, DtaSelection, SurveyWait, failure};
 use login_server::verifier::operator::LoginOperatorRequest;
@@ -19,10 +19,10 @@ use server_support::process::run_blocking;
 
 use super::answers::{self, ReceivedAnswer};
 use super::{new_keys, suspect_devices};
-use crate::backup;
 use crate::certificate::read_ca_pem;
 use crate::login_selector::LoginSelector;
 use crate::steps::{print_heading, private_copy};
+use crate::{backup, facts};
 
 /// What an answer says about a D-TA itself, and not about the login's keys there.
 const ENDPOINT_KEYS: [&str; 5] = [
@@ -258,7 +258,7 @@ impl<'a> MembershipChange<'a> {
         splitter: &'a dyn KeySplitter,
         no_wait: bool,
     ) -> Result<Self> {
-        let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
+        let config = facts::verifier_config(instance)?;
         call_verifier::<VerifierStatus>(&config, &LoginOperatorRequest::Status)?;
         Ok(Self {
             instance,
@@ -269,7 +269,7 @@ impl<'a> MembershipChange<'a> {
     }
 
     pub(super) fn load_pins(&self) -> Result<client::Config> {
-        client::Config::load(&self.config.customer).map_err(failure::from_config_error)
+        facts::pins(&self.config.customer)
     }
 
     /// Those of `names` that are still members. An earlier run may have removed one, and given its name to a new member.
@@ -462,6 +462,8 @@ impl<'a> MembershipChange<'a> {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::ServerRole;
+
     use super::*;
     use crate::backup::testing::add_login_set;
     use crate::testing::{NoSplit, TestMachine, assert_refused};

@@ -7,7 +7,7 @@ use base::error::failed;
 use base::files;
 use base::text::MAX_FILE_LEN;
 use base::{Hash, Result};
-use cli_support::{Instance, ServerRole};
+use cli_support::Instance;
 use login::Seconds;
 use login::dta_logs::DtaLogFindings;
 use login::email::format_time;
@@ -172,9 +172,8 @@ impl KeyChangeRecord {
 
     /// Whether the instance's files name the new keys.
     pub(super) fn is_in_force(&self, instance: &Instance) -> Result<bool> {
-        let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-        let pinned =
-            client::Config::load(&config.customer).map_err(client::failure::from_config_error)?;
+        let config = facts::verifier_config(instance)?;
+        let pinned = facts::pins(&config.customer)?;
         Ok(pinned.key.is_some_and(|key| self.is_request_key(&key)))
     }
 

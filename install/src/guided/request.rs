@@ -9,7 +9,6 @@ use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
 use cli_support::{Instance, ServerRole, VERIFIER_USER};
 use login::settings::Origin;
-use login_server::verifier::Config;
 use operator_protocol::armour::ArmourKind;
 use quorum::FormatVersion1;
 use state::{CustomerId, PermitWindow};
@@ -172,8 +171,7 @@ fn request_new_keys(
                 .is_none_or(|days| days == request.permit_window_days.days())
     };
 
-    let number_in_use =
-        KeyChangeRecord::key_number(&Config::read(&instance.config_file(ServerRole::Verifier))?);
+    let number_in_use = KeyChangeRecord::key_number(&facts::verifier_config(instance)?);
     // A D-TA may have accepted the last request, so its number is never used again.
     let number = number_in_use
         .max(last.as_ref().map_or(1, |last| last.number))
@@ -264,7 +262,7 @@ fn request_from_config(
     instance: &Instance,
     args: &LoginRequestArgs,
 ) -> Result<CustomerRegistrationRequest> {
-    let issuer = Config::read(&instance.config_file(ServerRole::Verifier))?.issuer;
+    let issuer = facts::verifier_config(instance)?.issuer;
     let pins = load_pins(instance)?;
     let pinned = pins
         .dtas
@@ -285,8 +283,7 @@ fn request_from_config(
 }
 
 fn load_pins(instance: &Instance) -> Result<client::Config> {
-    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
-    client::Config::load(&config.customer).map_err(failure::from_config_error)
+    facts::pins(&facts::verifier_config(instance)?.customer)
 }
 
 fn key_in_use(pins: &client::Config) -> Result<String> {

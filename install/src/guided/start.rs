@@ -9,7 +9,6 @@ use cli_support::output::{is_json, print_json};
 use cli_support::settings::ensure_same_file_content;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 use cli_support::{Instance, InstanceKind, ServerRole};
-use client::failure;
 use login::settings::Origin;
 use login::users::UserUpdate;
 use login::{HOUR, Seconds};
@@ -329,8 +328,8 @@ fn write_customer(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
 
 /// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
 fn check_pinned_dtas(instance: &Instance, answers: &[ReceivedAnswer]) -> Result {
-    let path = Config::read(&instance.config_file(ServerRole::Verifier))?.customer;
-    let pinned = client::Config::load(&path).map_err(failure::from_config_error)?;
+    let path = facts::verifier_config(instance)?.customer;
+    let pinned = facts::pins(&path)?;
 
     for one in answers {
         let how = match one.find_member(&pinned) {

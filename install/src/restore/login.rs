@@ -325,7 +325,7 @@ impl InstanceRestore<'_> {
     /// Syncs a group's revocations, because the backup does not know which ones a member still lacks.
     fn sync_group(&self, loaded: &LoadedVerifierConfig) -> Result {
         let customer = &loaded.config.customer;
-        let pinned = client::Config::load(customer).map_err(failure::from_config_error)?;
+        let pinned = facts::pins(customer)?;
         if pinned.together.group().is_none() {
             return Ok(());
         }

@@ -50,8 +50,8 @@ pub(super) fn join(instance: &Instance, args: &SetupArgs, first: &Path) -> Resul
     }
 
     // This machine may be in another network than the first, so its shell's proxy takes precedence.
-    let customer = Config::read(&instance.config_file(ServerRole::Verifier))?.customer;
-    let customer = client::Config::load(&customer).map_err(client::failure::from_config_error)?;
+    let customer = facts::verifier_config(instance)?.customer;
+    let customer = facts::pins(&customer)?;
     let proxy = outbound_proxy::from_shell(&customer).or(proxy_of_first);
     outbound_proxy::write_settings(instance, proxy, &config.issuer)?;
 

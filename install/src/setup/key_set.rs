@@ -119,7 +119,7 @@ pub(crate) fn delete_drafts(instance: &Instance) -> Result {
 
 /// Deletes the old private keys. Only call this if the database opens without them, or another machine still has them.
 pub(crate) fn delete_old(instance: &Instance) -> Result {
-    let config = Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let config = facts::verifier_config(instance)?;
     if let Some(previous) = config.previous.as_ref().filter(|it| it.detached) {
         let mut pins = settings::read(&previous.customer)?;
         if pins.remove("key_file").is_some() {

@@ -17,6 +17,7 @@ use toml::Value;
 use super::console::{ConsoleSetup, ensure_portal_trusted};
 use super::outbound_proxy;
 use crate::certificate::ServiceFile;
+use crate::facts;
 use crate::setup::monitoring::MonitorArgs;
 use crate::setup_args::{ListenArgs, LoginSetupArgs};
 use client::failure;
@@ -69,7 +70,7 @@ pub(crate) fn set_up(
         ensure_portal_trusted(given, ca_file)?;
     }
 
-    let config = client::Config::load(customer).map_err(failure::from_config_error)?;
+    let config = facts::pins(customer)?;
     let key = config
         .key
         .as_ref()

@@ -104,10 +104,7 @@ pub(super) fn change(
 fn read_files(instance: &Instance) -> Result<(KeyChangeRecord, Config)> {
     let record = KeyChangeRecord::read(instance)?;
     let record = record.ok_or_else(|| failed("the record of the request for new keys is gone"))?;
-    Ok((
-        record,
-        Config::read(&instance.config_file(ServerRole::Verifier))?,
-    ))
+    Ok((record, facts::verifier_config(instance)?))
 }
 
 fn was_stolen(config: &Config) -> bool {
@@ -120,7 +117,7 @@ fn next_step(
     done: &[KeyChangeStep],
 ) -> Result<KeyChangeStep> {
     let (record, config) = read_files(instance)?;
-    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let pinned = facts::pins(&config.customer)?;
     let facts = KeyChangeFacts {
         is_in_force: record.is_in_force(instance)?,
         was_stolen: was_stolen(&config),
@@ -241,7 +238,7 @@ fn switch_keys(
     args: &LoginChangeArgs,
 ) -> Result {
     let status: VerifierStatus = call_verifier(config, &LoginOperatorRequest::Status)?;
-    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let pinned = facts::pins(&config.customer)?;
     let answers = answers::read_for(&key_change.request, REQUEST_COMMAND, &args.answers)?;
     let CheckedKeyChange {
         key,
@@ -285,7 +282,7 @@ fn switch_keys(
         && config.stock_clients
         && let Some(miracl) = &config.stock_customer
     {
-        let miracl = client::Config::load(miracl).map_err(failure::from_config_error)?;
+        let miracl = facts::pins(miracl)?;
         to_suspend.extend(find_unsuspended(miracl, &answers)?);
     }
 

@@ -5,10 +5,10 @@ use std::path::Path;
 use base::Result;
 use base::error::refused;
 use base::files;
+use cli_support::Instance;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::print_wrapped;
-use cli_support::{Instance, ServerRole};
 use login_server::verifier::operator::LoginOperatorRequest;
 use login_server::verifier::{Config, PreviousKeyConfig, call_verifier};
 
@@ -17,12 +17,12 @@ use crate::guided::key_change_record::KeyChangeRecord;
 use crate::login_selector::REQUEST_FILE;
 use crate::setup::join::read_key_set;
 use crate::setup::key_set;
-use crate::steps;
 use crate::writing::write_public;
+use crate::{facts, steps};
 
 /// Installs the keys in `first`, a copy of the first machine's directory. This machine's verifier may be stopped.
 pub(in crate::guided) fn take_from(instance: &Instance, first: &Path, is_agreed: bool) -> Result {
-    let own = Config::read(&instance.config_file(ServerRole::Verifier))?;
+    let own = facts::verifier_config(instance)?;
     let theirs = Config::read(&first.join("verifier.toml"))?;
     let previous = check_newer_keys(&own, &theirs).map_err(|what| {
         refused(format!("{} {what}", first.display())).remedy_is(
@@ -92,6 +92,8 @@ fn check_newer_keys<'a>(
 
 #[cfg(test)]
 mod tests {
+    use cli_support::ServerRole;
+
     use super::*;
     use crate::guided::new_keys::testing::config;
     use crate::testing::{ASKS_FOR_CONSENT, TestMachine};

@@ -7,13 +7,13 @@ use base::plural::pluralise_with;
 use cli_support::Instance;
 use cli_support::output::{is_json, print_json};
 use cli_support::terminal_io::{self, print_wrapped};
-use client::failure;
 use login::DeviceState;
 use login_server::verifier::operator::{LoginOperatorRequest, UserView};
 use login_server::verifier::{Config, VerifierStatus, call_verifier};
 
 use super::days_to_move;
 use crate::backup::recovery_key;
+use crate::facts;
 use crate::guided::change::describe_threshold;
 use crate::guided::key_change_record::{ConfirmedKeyChange, UnsuspendedCustomer};
 
@@ -82,7 +82,7 @@ pub(super) fn print_summary(
     config: &Config,
     agreed: &ConfirmedKeyChange,
 ) -> Result {
-    let pinned = client::Config::load(&config.customer).map_err(failure::from_config_error)?;
+    let pinned = facts::pins(&config.customer)?;
     let dtas = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
     let last_day = config.previous.as_ref().map(|old| old.last_day.to_string());
     if is_json() {
