@@ -53,6 +53,16 @@ pub(crate) fn first_open<S: Copy + PartialEq>(due: &[S], done: &[S]) -> Result<S
     })
 }
 
+/// The command line that runs `subcommand` for this instance, for a remedy.
+pub(crate) fn dta_command(subcommand: &str, instance: &Instance) -> String {
+    format!("dta {subcommand} {}{}", instance.name, instance.root_flag())
+}
+
+/// The flags that name this instance in a remedy, with a space before them.
+pub(crate) fn instance_flags(instance: &Instance) -> String {
+    format!(" --instance {}{}", instance.name, instance.root_flag())
+}
+
 /// Whether the instance's services run in containers.
 pub(crate) fn is_in_containers(instance: &Instance) -> bool {
     std::env::var_os(START_WITH_VARIABLE).is_some() && !instance.has_systemd()
@@ -72,6 +82,11 @@ impl DtaSubprocess {
     pub(crate) fn arg(mut self, value: impl AsRef<std::ffi::OsStr>) -> Self {
         self.0.arg(value);
         self
+    }
+
+    /// Adds a flag that takes no value, if it `is_set`.
+    pub(crate) fn switch(self, flag: &str, is_set: bool) -> Self {
+        if is_set { self.arg(flag) } else { self }
     }
 
     /// Repeats the flag for each value.
@@ -267,9 +282,8 @@ pub(crate) fn is_login_ready(instance: &Instance) -> bool {
 
 pub(crate) fn login_not_ready_error(instance: &Instance) -> Error {
     conflict("the login service is running, but does not accept sign-ins yet").remedy_is(format!(
-        "fix the problem that `dta status {}{}` reports, and run the same command again",
-        instance.name,
-        instance.root_flag()
+        "fix the problem that `{}` reports, and run the same command again",
+        dta_command("status", instance)
     ))
 }
 

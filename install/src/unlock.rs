@@ -63,11 +63,9 @@ impl GuidedUnlock<'_> {
             }
 
             // `dta restore` has asked whether this machine may take the HSM.
-            let mut unlock = DtaSubprocess::new("unlock --no-wait")?;
-            if status.restored_from.is_some() {
-                unlock = unlock.arg("--confirmed");
-            }
-            let unlock = unlock.with("--socket", [self.socket.path()?]);
+            let unlock = DtaSubprocess::new("unlock --no-wait")?
+                .switch("--confirmed", status.restored_from.is_some())
+                .with("--socket", [self.socket.path()?]);
 
             let with_share =
                 |one: &ScriptedHolderKey| Some((one.clone(), self.awaited_share(&status, &one.0)?));

@@ -18,7 +18,7 @@ use super::copy::{copy_folder, damaged_error, hash_from_disk, read_error};
 use super::mount::ensure_not_in_memory;
 use super::watchdog::report_progress;
 use super::{BackupSet, INSTANCE_ID_FILE, PIECES_DIR, VKEY_FILE, file_name, origin_in, real_path};
-use crate::facts;
+use crate::{facts, steps};
 
 /// A directory on another machine's disk, and the instance that is copied there.
 #[derive(Clone, Debug)]
@@ -208,10 +208,9 @@ impl Destination {
             // A restore in place would keep the login's older keys.
             InstanceKind::Login => format!(
                 "`dta restore {copy}` on an empty machine. If the login service's keys have not changed since, \
-             you can instead run `dta restore {copy}/{theirs} --instance {}{}` here, and then rename the \
+             you can instead run `dta restore {copy}/{theirs}{}` here, and then rename the \
              off-site folder",
-                instance.name,
-                instance.root_flag()
+                steps::instance_flags(instance)
             ),
         };
 

@@ -66,7 +66,7 @@ use self::freshness::BackupFreshness;
 pub use self::index::{BackupIndex, SignedIndex};
 pub use self::off_site::{BackupCopiedArgs, CopyFolderArgs, run_copied, run_copy_folder};
 pub(crate) use self::restore_prerequisites::print_what_to_keep;
-use crate::facts;
+use crate::{facts, steps};
 
 /// The file with the log's verifier key, in a D-TA's directory.
 pub(crate) const VKEY_FILE: &str = "authority.vkey";
@@ -151,7 +151,7 @@ fn report_first_copy(instance: &Instance, kind: InstanceKind, copy: &Path) -> Re
 
 /// The command that backs an instance up, for a remedy.
 fn backup_command(instance: &Instance) -> String {
-    format!("dta backup {}{}", instance.name, instance.root_flag())
+    steps::dta_command("backup", instance)
 }
 
 /// The origin with which a checkpoint or a verifier key begins.

@@ -254,10 +254,9 @@ pub(crate) fn remedy(instance: &Instance, kind: InstanceKind) -> String {
         Some(unit) => format!("run `systemctl start {unit}`, and read `journalctl -u {unit}`"),
         None if is_configured(instance) => format!("run `{}`", backup_command(instance)),
         None => format!(
-            "copy {} off this machine, and run `dta backup copied {}{}`",
+            "copy {} off this machine, and run `{}`",
             instance.backup_folder(kind).display(),
-            instance.name,
-            instance.root_flag()
+            steps::dta_command("backup copied", instance)
         ),
     }
 }

@@ -24,6 +24,7 @@ use server_support::backup_stamps::BackupStampFile;
 use super::capture::{hsm_files, real_path};
 use super::{BackupSet, ConfigBackup, MAX_CONFIGURATION_LEN, lock_folder, recovery_key};
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
+use crate::steps::dta_command;
 use crate::writing::write_public;
 
 /// In a D-TA's folder: the [`RestorePrerequisite::record_line`] of each item that the operator has kept.
@@ -271,11 +272,7 @@ pub(crate) fn no_backup_warning(hsm: &CurrentHsm) -> (String, String) {
 
 /// The command that records these items.
 pub(crate) fn record_command(instance: &Instance, items: &[&RestorePrerequisite]) -> String {
-    let mut command = format!(
-        "dta backup copied {}{}",
-        instance.name,
-        instance.root_flag()
-    );
+    let mut command = dta_command("backup copied", instance);
     for item in items {
         command += &format!(" --kept {}", shell_quote(Path::new(&item.name)));
     }

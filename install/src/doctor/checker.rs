@@ -10,6 +10,7 @@ use cli_support::{Instance, ServerRole};
 use server_support::config::load;
 
 use super::{DoctorFinding, DoctorTopic, FindingLevel};
+use crate::steps::instance_flags;
 
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -101,8 +102,7 @@ impl InstanceChecker<'_> {
     /// What a suggested command needs in order to mean this instance. A service's own remedies lack it, because a
     /// service does not know its instance's name.
     pub(super) fn instance_flag(&self) -> String {
-        let flag = |it: Instance| format!(" --instance {}{}", it.name, it.root_flag());
-        self.instance().map(flag).unwrap_or_default()
+        self.instance().as_ref().map_or_default(instance_flags)
     }
 
     pub(super) fn is_being_restored(&self) -> bool {

@@ -20,6 +20,7 @@ use wire::address::IpRange;
 use super::{DISK_TIMEOUT, DoctorTopic, InstanceChecker, with_timeout};
 use crate::backup::freshness::{BackupFreshness, LiveStateSummary};
 use crate::backup::{BackupSet, VKEY_FILE, off_site, recovery_key, unit_state};
+use crate::steps::dta_command;
 
 const MAX_BACKUP_AGE_HOURS: u64 = OVERDUE_AGE.as_secs() / 3_600;
 /// How much of its size limit a D-TA's backup may take before the doctor warns.
@@ -238,7 +239,7 @@ impl InstanceChecker<'_> {
 
         let path = instance.backup_folder(kind);
         let shown = path.display();
-        let mut remedy = format!("dta backup {}{}", instance.name, instance.root_flag());
+        let mut remedy = dta_command("backup", instance);
         let Some((hours, freshness)) = folder.last_backup else {
             let what = format!("{shown} contains no backup that is complete enough to restore");
             return self.warn(topic, what, remedy);
@@ -301,9 +302,8 @@ impl InstanceChecker<'_> {
             judged = folder.last_off_site;
             never = "the copy may be on a disk or in a cache of this machine";
             remedy = format!(
-                "when the copy has left this machine, run `dta backup copied {}{}`. Or copy to NFS, SMB or sshfs",
-                instance.name,
-                instance.root_flag()
+                "when the copy has left this machine, run `{}`. Or copy to NFS, SMB or sshfs",
+                dta_command("backup copied", instance)
             );
         } else if !matches!(folder.last_backup, Some((_, BackupFreshness::Current))) {
             remedy = format!("create a backup first. Then {remedy}");

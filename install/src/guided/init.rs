@@ -390,11 +390,7 @@ impl<'a> GuidedInit<'a> {
             return Ok(false);
         }
 
-        let mut next_run = format!(
-            "dta init {}{}",
-            self.instance.name,
-            self.instance.root_flag()
-        );
+        let mut next_run = steps::dta_command("init", self.instance);
         if let Some(out) = &self.args.out {
             next_run += &format!(" --out {}", base::paths::shell_quote(out));
         }

@@ -14,6 +14,7 @@ use super::inventory::Inventory;
 use super::moved_instance::{latest_folder, unfinished_folder};
 use crate::backup::file_name;
 use crate::login_selector::REQUEST_FILE;
+use crate::steps::dta_command;
 
 const PLAN_ENDING: &str = "-plan.toml";
 
@@ -80,7 +81,7 @@ pub(crate) fn ensure_none(instance: &Instance, command: SetupCommand) -> Result 
         .partition(|path| inventory.mounted.contains(path));
     let mut steps = Vec::new();
     if !own.is_empty() {
-        steps.push(format!("run `{}`", remove_command(instance)));
+        steps.push(format!("run `{}`", dta_command("remove", instance)));
     }
     if !mounted.is_empty() {
         steps.push(format!("unmount or empty {}", list(&mounted)));
@@ -131,7 +132,7 @@ pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
     Err(
         conflict(format!("the removal of {} is not finished", instance.name)).remedy_is(format!(
             "run `{}`, and then this command again",
-            remove_command(instance)
+            dta_command("remove", instance)
         )),
     )
 }
@@ -151,10 +152,6 @@ fn setup_drop_ins(inventory: &Inventory) -> Result<Vec<PathBuf>> {
 fn if_not_empty(directory: PathBuf) -> Result<Option<PathBuf>> {
     let is_empty = entries(&directory)?.is_empty();
     Ok((!is_empty).then_some(directory))
-}
-
-fn remove_command(instance: &Instance) -> String {
-    format!("dta remove {}{}", instance.name, instance.root_flag())
 }
 
 #[cfg(test)]

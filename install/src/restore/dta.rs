@@ -667,16 +667,10 @@ impl<'a> DtaRestore<'a> {
         let ceremony = if self.flags.new_hsm {
             self.plan_recovery(log)?
         } else {
-            let mut subcommand = "ceremony restore".to_owned();
-            if log.is_none() {
-                subcommand += " --log-is-lost";
-            }
-            if self.flags.accept_older {
-                subcommand += " --accept-older";
-            }
-
             let log_copy = log.is_none().then(|| self.usable_log_copy()).flatten();
-            DtaSubprocess::new(&subcommand)?
+            DtaSubprocess::new("ceremony restore")?
+                .switch("--log-is-lost", log.is_none())
+                .switch("--accept-older", self.flags.accept_older)
                 .with("--log-copy", log_copy)
                 .with("--other-hsm-socket", other_sockets(self.instance)?)
                 .with("--anchor-dir", [&self.anchor])

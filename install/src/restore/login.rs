@@ -73,10 +73,7 @@ impl InstanceRestore<'_> {
         next_for_login(self.intent().as_ref(), &facts, done)?.ok_or_else(|| {
             self.already_exists_error().remedy_is(format!(
                 "if the login service now runs on another machine, do not restore it here. Otherwise, to replace \
-                 its database, stop the verifier, and run `dta restore {} --instance {}{}`",
-                base::paths::shell_quote(&self.source.state),
-                self.instance.name,
-                self.instance.root_flag()
+                 its database, stop the verifier, and run `dta restore {}{}`",base::paths::shell_quote(&self.source.state),steps::instance_flags(&self.instance)
             ))
         })
     }
@@ -189,10 +186,9 @@ impl InstanceRestore<'_> {
         steps::print_remaining_steps(instance);
         if let Some(alarm) = halt {
             let next = format!(
-                "nobody can sign in yet, because {}. Repeat them, and run `dta login acknowledge --instance {}{}`.",
+                "nobody can sign in yet, because {}. Repeat them, and run `dta login acknowledge{}`.",
                 alarm.describe_loss(),
-                instance.name,
-                instance.root_flag()
+                steps::instance_flags(instance)
             );
             print_wrapped("Next: ", &next);
         }
@@ -220,11 +216,7 @@ impl InstanceRestore<'_> {
             let what = format!(
                 "the login service runs, but has not accepted the new audit log of {new_logs}"
             );
-            let accept = format!(
-                "`dta login accept-log --instance {}{}`",
-                instance.name,
-                instance.root_flag()
-            );
+            let accept = format!("`dta login accept-log{}`", steps::instance_flags(instance));
             if waiting.is_some() {
                 return Err(conflict(what)
                     .remedy_is(format!("run {accept}, and then the same command again")));

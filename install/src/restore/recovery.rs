@@ -16,7 +16,7 @@ use crate::backup::VKEY_FILE;
 use crate::facts;
 use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
 use crate::setup_args::{existing_file, flag_or_prompt};
-use crate::steps::DtaSubprocess;
+use crate::steps::{DtaSubprocess, instance_flags};
 use crate::unlock::find_share_file;
 use crate::writing::write_public;
 
@@ -91,14 +91,9 @@ impl DtaRestore<'_> {
             log => log.map(Path::to_owned),
         };
 
-        let mut subcommand = "ceremony recover".to_owned();
-        if pins.is_empty() {
-            subcommand += " --without-pins";
-        }
-        if self.flags.take_over_hsm {
-            subcommand += " --take-over-hsm";
-        }
-        Ok(DtaSubprocess::new(&subcommand)?
+        Ok(DtaSubprocess::new("ceremony recover")?
+            .switch("--without-pins", pins.is_empty())
+            .switch("--take-over-hsm", self.flags.take_over_hsm)
             .arg(self.plan_file())
             .with("--out", [self.records_dir()])
             .with("--approval", approvals)
@@ -205,11 +200,10 @@ impl DtaRestore<'_> {
         for request in entries(&instance.config_dir()).unwrap_or_default() {
             if request.extension().is_some_and(|it| it == "request") {
                 next(&format!(
-                    "run `dta customer accept {} --instance {}{}`. That login service's operator passes the answer \
+                    "run `dta customer accept {}{}`. That login service's operator passes the answer \
                      file to `dta login change`.",
                     request.display(),
-                    instance.name,
-                    instance.root_flag()
+                    instance_flags(instance)
                 ));
             }
         }
