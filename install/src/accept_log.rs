@@ -250,7 +250,7 @@ impl LogAcceptanceArgs {
                 format!(
                     "{dta} says that it was {how} at {}, from a backup{} with the SHA-256 {}.",
                     format_time(began.time.cast_signed()),
-                    made.map(|made| format!(" of {made}")).unwrap_or_default(),
+                    made.map_or_default(|made| format!(" of {made}")),
                     began.backup
                 )
             }

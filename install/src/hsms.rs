@@ -13,6 +13,8 @@ use cli_support::{Instance, ServerRole};
 use operator_protocol::operator::{HsmStatus, StatusReport};
 use quorum::{HsmKey, Manifest};
 
+use crate::backup::has_extension;
+
 /// The modules whose devices never export a key, by a part of their file's name.
 const MODULES_WITHOUT_BACKUPS: [&str; 2] = ["tpm2_pkcs11", "yubihsm_pkcs11"];
 /// Every YubiHSM 2 has this label, also behind p11-kit.
@@ -131,28 +133,26 @@ impl HsmServiceConfig {
     /// Every instance's `hsm.toml`, and any other such file in the given instance's directory. That instance's files
     /// come first.
     fn discover(instance: &Instance) -> Vec<Self> {
-        let own = entries(&instance.config_dir())
-            .unwrap_or_default()
-            .into_iter();
-        let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));
-        let others = Instance::all(&instance.root)
-            .unwrap_or_default()
-            .into_iter();
-        let others = others.filter(|other| other.is_named() && other.name != instance.name);
+        let usual = instance.config_file(ServerRole::Hsm);
+        let mut own = entries(&instance.config_dir()).unwrap_or_default();
+        own.retain(|file| has_extension(file, &["toml"]) && *file != usual);
+        own.insert(0, usual);
+        let mut files = Vec::from_iter(own.into_iter().map(|file| (instance.clone(), file)));
+        for other in Instance::all(&instance.root).unwrap_or_default() {
+            if other.is_named() && other.name != instance.name {
+                files.push((other.clone(), other.config_file(ServerRole::Hsm)));
+            }
+        }
 
-        std::iter::once(instance.config_file(ServerRole::Hsm))
-            .chain(own.filter(|file| *file != instance.config_file(ServerRole::Hsm)))
-            .map(|file| (instance.clone(), file))
-            .chain(others.map(|other| (other.clone(), other.config_file(ServerRole::Hsm))))
-            .filter_map(|(owner, file)| {
-                let config = hsm::Config::read(&file).ok()?;
-                Some(Self {
-                    instance: owner,
-                    file,
-                    config,
-                })
+        let read = |(instance, file): (Instance, PathBuf)| {
+            let config = hsm::Config::read(&file).ok()?;
+            Some(Self {
+                instance,
+                file,
+                config,
             })
-            .collect()
+        };
+        files.into_iter().filter_map(read).collect()
     }
 
     pub(crate) fn socket(&self) -> &Path {

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use base::Result;
 use cli_support::operator_client::OperatorSocketArgs;
-use cli_support::output::{is_json, print_json};
-use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole};
+use cli_support::{BY_PATH_HEADING, Instance, InstanceArgs, InstanceKind, ServerRole, output};
 use login_server::{portal, verifier};
 use server_support::config::load;
 
@@ -73,11 +72,9 @@ pub fn ping(args: &PingArgs) -> Result {
         ServerRole::Proxy => probe_tcp(role, load::<proxy::Config>(&path)?.listen)?,
     }
 
-    if is_json() {
-        return print_json(&serde_json::json!({ "alive": true }));
-    }
-    println!("dta {role} is responding");
-    Ok(())
+    output::print(&serde_json::json!({ "alive": true }), |_| {
+        println!("dta {role} is responding")
+    })
 }
 
 /// Where a command reaches the `role` that has bound `listen`. Under Compose, the two are in different networks, and a

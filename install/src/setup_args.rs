@@ -588,10 +588,10 @@ pub(crate) fn default_listen_address(public: &str) -> Result<SocketAddr> {
 }
 
 pub(crate) fn parse_token_label(text: &str) -> Result<String, String> {
-    (1..=32)
-        .contains(&text.len())
-        .then(|| text.to_owned())
-        .ok_or_else(|| "a token's label must be 1 to 32 bytes long".to_owned())
+    match text.len() {
+        1..=32 => Ok(text.to_owned()),
+        _ => Err("a token's label must be 1 to 32 bytes long".to_owned()),
+    }
 }
 
 fn parse_public_authority(text: &str) -> Result<PublicUrlAuthority, String> {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cli_support::instance_files::may_exist;
+use cli_support::instance_files::{entries, may_exist};
+
+use crate::backup::has_extension;
 
 /// Unit directories. Later ones override earlier ones.
 const UNIT_DIRS: [&str; 4] = [
@@ -28,15 +30,11 @@ pub(crate) fn values(root: &Path, unit: &str, key: &str) -> Vec<String> {
             if may_exist(&directory.join(name)) {
                 files.insert(Default::default(), directory.join(name));
             }
-            let drop_ins = std::fs::read_dir(directory.join(format!("{name}.d")))
-                .into_iter()
-                .flatten()
-                .flatten();
-            files.extend(
-                drop_ins
-                    .map(|item| (item.file_name(), item.path()))
-                    .filter(|(_, path)| path.extension().is_some_and(|end| end == "conf")),
-            );
+            for file in entries(&directory.join(format!("{name}.d"))).unwrap_or_default() {
+                if has_extension(&file, &["conf"]) {
+                    files.insert(file.file_name().unwrap_or_default().to_owned(), file);
+                }
+            }
         }
     }
 
@@ -70,12 +68,8 @@ pub(crate) fn parse_limit(value: &str) -> Option<u64> {
     let power = ["", "K", "M", "G", "T"]
         .iter()
         .position(|unit| *unit == &hard[number.len()..])?;
-    Some(
-        number
-            .parse::<u64>()
-            .ok()?
-            .saturating_mul(1 << (10 * power)),
-    )
+    let number: u64 = number.parse().ok()?;
+    Some(number.saturating_mul(1 << (10 * power)))
 }
 
 #[cfg(test)]

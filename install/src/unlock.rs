@@ -28,11 +28,10 @@ pub(crate) fn pair_with_passphrases(
     remedy: &str,
 ) -> Result<Vec<ScriptedHolderKey>> {
     if keys.len() != files.len() {
-        let keys = keys.len();
-        let files = files.len();
         let what = format!(
-            "{} and {files} --passphrase-file do not match in number",
-            pluralise(keys, "key")
+            "{} and {} --passphrase-file do not match in number",
+            pluralise(keys.len(), "key"),
+            files.len()
         );
         return Err(usage(what).remedy_is(remedy));
     }

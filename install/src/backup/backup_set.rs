@@ -159,9 +159,7 @@ impl BackupSet {
     /// The index of this new backup, with all that it inherits from the folder.
     pub(super) fn begin_index(&self, fingerprint: Hash) -> Result<BackupIndex> {
         let newest = Self::newest_indexed(self.folder())?;
-        let (mut earlier, logs) = newest
-            .map(|(_, it)| (it.earlier, it.logs))
-            .unwrap_or_default();
+        let (mut earlier, logs) = newest.map_or_default(|(_, it)| (it.earlier, it.logs));
         for set in Self::list(self.folder())? {
             // A restore may have put another backup under a known name.
             if !earlier.contains_key(set.dated()) || facts::exists(&set.keep_file())? {

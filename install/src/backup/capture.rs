@@ -24,9 +24,8 @@ use cli_support::terminal_io::print_wrapped;
 use cli_support::{Instance, InstanceKind, OFFSITE_BACKUP_COMMAND, ServerRole};
 use login_server::verifier::LoadedVerifierConfig;
 use login_server::verifier::database::SEEN_DIR;
-use server_support::certificates::{CertificateFileContents, read_certificates};
+use server_support::certificates::CertificateFileContents;
 use server_support::config::load;
-use server_support::tls::PemFileSetting;
 use toml_edit::{TableLike, Value};
 use zeroize::Zeroizing;
 
@@ -34,7 +33,7 @@ use super::VKEY_FILE;
 use super::configuration::{
     BackedUpContent, BackedUpFile, ConfigBackup, UNITS_DIR, hsm_drop_ins, is_unit_of,
 };
-use crate::certificate::CA_FILE;
+use crate::certificate::{CA_FILE, read_pem};
 use crate::facts;
 use crate::hsms::{CurrentHsm, HsmServiceConfig};
 use crate::registration::CustomerRegistrationRequest;
@@ -181,8 +180,7 @@ fn instances_by_serial(instance: &Instance) -> BTreeMap<String, String> {
     let status = socket.status().ok();
     // The backup fails without the authority, and says why.
     let hsms = manifest_chain(&socket)
-        .map(|chain| CurrentHsm::all(instance, chain.current(), status.as_ref()))
-        .unwrap_or_default();
+        .map_or_default(|chain| CurrentHsm::all(instance, chain.current(), status.as_ref()));
 
     let entry = |hsm: CurrentHsm| Some((hsm.key.hsm.to_string(), hsm.service?.instance.name));
     hsms.into_iter().filter_map(entry).collect()
@@ -412,11 +410,8 @@ impl<'a> FileCollector<'a> {
 
     /// Adds the file `source` under the path `destination`. Returns whether the backup holds it.
     fn add_file(&mut self, source: &Path, destination: &Path) -> Result<bool> {
-        if self
-            .files
-            .iter()
-            .any(|known| known.path == self.relative_to_root(destination))
-        {
+        let path = self.relative_to_root(destination);
+        if self.files.iter().any(|known| known.path == path) {
             return Ok(true);
         }
 
@@ -613,14 +608,7 @@ impl<'a> FileCollector<'a> {
             }
         };
 
-        let is_certificate = || {
-            is_one_of(&CERTIFICATE_KEYS)
-                && read_certificates(PemFileSetting {
-                    key: "",
-                    path: &source,
-                })
-                .is_ok()
-        };
+        let is_certificate = || is_one_of(&CERTIFICATE_KEYS) && read_pem("", &source).is_ok();
         if self.is_public && !is_certificate() {
             self.secrets.insert(real_path(&source));
         }
@@ -654,6 +642,11 @@ pub(crate) fn file_name(path: &Path) -> String {
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned()
+}
+
+pub(crate) fn has_extension(path: &Path, any_of: &[&str]) -> bool {
+    path.extension()
+        .is_some_and(|own| any_of.iter().any(|it| own == *it))
 }
 
 fn entry(path: PathBuf, found: &Metadata, content: BackedUpContent) -> BackedUpFile {

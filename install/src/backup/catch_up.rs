@@ -129,7 +129,7 @@ fn copy_present_state(instance: &Instance) -> Result {
         return Ok(());
     }
 
-    let backup = add_set(instance, kind, BackupScope::Incremental)?;
+    let backup = add_set(instance, kind, BackupScope::Quick)?;
     off_site::copy_now(instance, kind, &backup.set).context("its off-site copy failed")
 }
 
@@ -195,7 +195,7 @@ fn back_up_and_start_copy(instance: &Instance) -> Result {
         }
     }
 
-    add_set(instance, InstanceKind::Dta, BackupScope::Incremental)?;
+    add_set(instance, InstanceKind::Dta, BackupScope::Quick)?;
 
     let is_copying = off_site::unit(instance)
         .is_some_and(|unit| geteuid().is_root() && start_unit(&unit).is_ok());
@@ -277,6 +277,6 @@ fn start_unit(unit: &str) -> Result {
 /// The unit's state in systemd, such as `active`, `activating` or `failed`.
 pub(crate) fn unit_state(unit: &str) -> String {
     let output = Command::new("systemctl").args(["is-active", unit]).output();
-    let output = output.map(|it| it.stdout).unwrap_or_default();
+    let output = output.map_or_default(|it| it.stdout);
     String::from_utf8_lossy(&output).trim().to_owned()
 }

@@ -163,9 +163,7 @@ impl ConfigBackup {
 
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         // Reserve room for all escapes, so that no reallocation leaves a copy of a secret.
-        let length = |one: &BackedUpFile| {
-            2_048 + 6 * one.content.text().map_or(0, str::len) + one.content.hex().len()
-        };
+        let length = |one: &BackedUpFile| 2_048 + one.content.max_json_len();
         let all = self.files.iter().chain(&self.seen).chain(&self.left_out);
         let mut json = Zeroizing::new(Vec::with_capacity(8_192 + all.map(length).sum::<usize>()));
 
@@ -252,10 +250,11 @@ impl BackedUpContent {
         }
     }
 
-    fn hex(&self) -> &str {
+    fn max_json_len(&self) -> usize {
         match self {
-            Self::Hex(hex) => hex,
-            _ => "",
+            Self::Text(text) => 6 * text.len(),
+            Self::Hex(hex) => hex.len(),
+            Self::Directory | Self::LeftOut => 0,
         }
     }
 }

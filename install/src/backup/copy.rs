@@ -71,10 +71,8 @@ pub(crate) fn import_folder(restored: &BackupSet, folder: &Path) -> Result {
         let theirs = BackupSet::list(copy)?;
         for set in &theirs {
             let own = set.in_folder(folder);
-            if own
-                .id()?
-                .zip(set.id()?)
-                .is_some_and(|(ours, theirs)| ours != theirs)
+            if let (Some(own_id), Some(their_id)) = (own.id()?, set.id()?)
+                && own_id != their_id
             {
                 own.rename_past(theirs.last().unwrap_or(set))?;
             }
@@ -190,12 +188,10 @@ fn list(folder: &Path, newest: Option<&BackupSet>, purpose: Purpose) -> Result<V
     let mut names = vec![INSTANCE_ID_FILE, PIECES_DIR, AUDIT_DIR, OLD_LOGS_DIR];
     if purpose == Purpose::Import {
         names.push(RECORD_FILE);
-        names.extend(
-            LOG_DIRS
-                .into_iter()
-                .chain([VKEY_FILE])
-                .filter(|_| newest.is_none()),
-        );
+        if newest.is_none() {
+            names.extend(LOG_DIRS);
+            names.push(VKEY_FILE);
+        }
     }
     let mut unread = VecDeque::from_iter(names.into_iter().map(|name| folder.join(name)));
 
@@ -379,7 +375,7 @@ pub(super) fn damaged_error(copied: &Path) -> Error {
     ))
 }
 
-pub(super) fn read_error(path: &Path) -> impl Fn(io::Error) -> Error {
+pub(crate) fn read_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| failed(format!("cannot read {}: {error}", path.display()))
 }
 

@@ -43,11 +43,8 @@ pub(crate) fn back_up_new_instance(
     let live = LiveStateSummary::query(instance, kind);
     let lacks_backup = BackupStampFile::LastBackup.age(&folder).is_none()
         || live.freshness(BackupStampFile::LastBackup, &folder) == BackupFreshness::Outdated;
-    let [backed_up, copied] = [
-        BackupStampFile::LastBackup,
-        BackupStampFile::LastOffsiteCopy,
-    ]
-    .map(|file| file.read(&folder).map(|stamp| stamp.fingerprint));
+    let [backed_up, copied] =
+        super::STAMP_FILES.map(|file| file.read(&folder).map(|stamp| stamp.fingerprint));
     let lacks_copy = off_site::is_configured(instance) && copied != backed_up;
 
     let is_due = has_changed || lacks_backup || lacks_copy;

@@ -50,7 +50,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::backup_set::BackupSet;
 use self::capture::ADDED_FILES;
-pub(crate) use self::capture::{file_name, real_path};
+pub(crate) use self::capture::{file_name, has_extension, real_path};
 pub(crate) use self::catch_up::unit_state;
 pub use self::catch_up::{
     back_up_change, back_up_new_key, back_up_new_manifest, catch_up, with_manifest_backup,
@@ -59,7 +59,7 @@ pub use self::configuration::ConfigBackup;
 pub(crate) use self::configuration::{BackedUpFile, PathRewrites, is_unit_of};
 pub(crate) use self::contents::LOG_DIRS;
 pub use self::contents::{logs_at, unpack_records};
-pub(crate) use self::copy::import_folder;
+pub(crate) use self::copy::{import_folder, read_error};
 pub(crate) use self::first_backup::{CopyToArgs, back_up_new_instance};
 use self::for_copiers::grant_copiers_read;
 use self::freshness::BackupFreshness;
@@ -77,6 +77,10 @@ pub(crate) const PIECES_DIR: &str = "pieces";
 /// In a D-TA's folder: the logs that had ended under release 0.10.0.
 pub(crate) const OLD_LOGS_DIR: &str = "old-logs";
 pub(crate) const MAX_CONFIGURATION_LEN: u64 = 256 << 20;
+const STAMP_FILES: [BackupStampFile; 2] = [
+    BackupStampFile::LastBackup,
+    BackupStampFile::LastOffsiteCopy,
+];
 const COPY_FAILED: &str = "the backup is on this machine, but its off-site copy failed";
 
 /// Finds the instance that the command line names, and fails if it has no backup folder.
@@ -173,7 +177,7 @@ enum BackupScope {
     /// It hashes a sample of the folder's pieces, and removes old shards from the live log.
     Full,
     /// Somebody is waiting for the backup of their change.
-    Incremental,
+    Quick,
 }
 
 /// A backup that has just been made.

@@ -177,12 +177,9 @@ fn fuse_options((uid, gid): (u32, u32)) -> String {
 
 /// Whether a mount unit or an automount unit for `target` is enabled.
 fn has_enabled_unit(root: &Path, target: &Path) -> bool {
-    let directories = entries(&root.join("etc/systemd/system")).unwrap_or_default();
-    let wants = directories.iter().filter(|it| {
-        it.extension()
-            .is_some_and(|end| end == "wants" || end == "requires")
-    });
-    let mut units = wants.flat_map(|it| entries(it).unwrap_or_default());
+    let mut wants = entries(&root.join("etc/systemd/system")).unwrap_or_default();
+    wants.retain(|it| super::has_extension(it, &["wants", "requires"]));
+    let mut units = wants.iter().flat_map(|it| entries(it).unwrap_or_default());
     units.any(|link| {
         let unit = super::file_name(&link);
         unit.ends_with("mount")

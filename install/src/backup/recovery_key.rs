@@ -19,7 +19,6 @@ use cli_support::terminal_io::{self, EchoOffGuard, RequiredInput, print_wrapped}
 use cli_support::{Instance, InstanceKind};
 use login_server::verifier::PeriodicSyncWriter;
 use operator_protocol::holder::x25519::{self, Identity, Recipient};
-use server_support::backup_stamps::BackupStampFile;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
@@ -117,10 +116,7 @@ pub(crate) fn copy_from_peer(instance: &Instance, first: &Path) -> Result {
 fn invalidate_stamps(instance: &Instance) -> Result {
     let folder = instance.backup_folder(InstanceKind::Login);
     instance.run_as_user(InstanceKind::Login.user(), || {
-        for stamp in [
-            BackupStampFile::LastBackup,
-            BackupStampFile::LastOffsiteCopy,
-        ] {
+        for stamp in super::STAMP_FILES {
             if let Some(mut stamped) = stamp.read(&folder) {
                 stamped.fingerprint = base::Hex([0; 32]);
                 stamped.off_site = None;

@@ -37,15 +37,8 @@ pub(crate) struct RestorePrerequisite {
     pub(crate) description: String,
     /// Changes when a kept copy stops being enough. It is no hash of a file, since a PIN could be guessed from that.
     version: String,
-    requirement: CopyRequirement,
-}
-
-/// When a restore depends on a copy of an item.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CopyRequirement {
-    /// The recovery quorum needs the item too, for a recovery on another HSM.
-    Always,
-    WithoutDomainSet,
+    /// Whether the recovery quorum needs the item too, for a recovery on another HSM.
+    is_needed_in_recovery: bool,
 }
 
 impl RestorePrerequisite {
@@ -74,10 +67,8 @@ impl RestorePrerequisites {
         let manifest = if status.is_some() {
             manifest_chain(&socket).ok()?.current().clone()
         } else {
-            let backup = read_backup(
-                &BackupSet::from_stamp(BackupStampFile::LastBackup, &folder)?.state_file(),
-            )
-            .ok()?;
+            let set = BackupSet::from_stamp(BackupStampFile::LastBackup, &folder)?;
+            let backup = read_backup(&set.state_file()).ok()?;
             backup.chain().current().clone()
         };
 
@@ -114,10 +105,7 @@ impl RestorePrerequisites {
     pub(crate) fn missing(&self) -> Vec<&RestorePrerequisite> {
         self.items
             .iter()
-            .filter(|item| match item.requirement {
-                CopyRequirement::Always => true,
-                CopyRequirement::WithoutDomainSet => !self.has_drilled_domain_set(),
-            })
+            .filter(|item| item.is_needed_in_recovery || !self.has_drilled_domain_set())
             .filter(|item| !self.recorded.contains(&item.record_line()))
             .collect()
     }
@@ -159,7 +147,7 @@ fn list_items(
                 name: name.display().to_string(),
                 description: format!("{}, which is not in the backups", file.display()),
                 version: file_version(Some(&file)),
-                requirement: CopyRequirement::Always,
+                is_needed_in_recovery: true,
             });
         }
     }
@@ -198,7 +186,7 @@ fn seal_key_and_pin(
         },
         // A token's copy opens only with the PIN of its time, so a new PIN outdates it.
         version: format!("{}/{pin_version}", manifest.hash()),
-        requirement: CopyRequirement::WithoutDomainSet,
+        is_needed_in_recovery: false,
     };
 
     let pin = RestorePrerequisite {
@@ -212,7 +200,7 @@ fn seal_key_and_pin(
             Some(_) => pin_version,
             None => format!("@{}", hsm.key.hsm),
         },
-        requirement: CopyRequirement::WithoutDomainSet,
+        is_needed_in_recovery: false,
     };
 
     if hsm.can_be_backed_up() {
@@ -231,11 +219,7 @@ fn files_not_backed_up(instance: &Instance, services: &[&HsmServiceConfig]) -> B
         let json = files::read(&set.config_file(), MAX_CONFIGURATION_LEN).ok()?;
         ConfigBackup::parse(&json).ok()
     };
-    let backups = [
-        BackupStampFile::LastBackup,
-        BackupStampFile::LastOffsiteCopy,
-    ]
-    .map(read);
+    let backups = super::STAMP_FILES.map(read);
 
     let mut wanted = BTreeSet::from_iter(services.iter().flat_map(|it| hsm_files(it)));
     wanted.retain(|file| {
@@ -327,14 +311,9 @@ pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
     }
 
     let list = RestorePrerequisites::load(instance);
-    let missing = list
-        .as_ref()
-        .map(RestorePrerequisites::missing)
-        .unwrap_or_default();
-    if list
-        .as_ref()
-        .map_or(instance.is_trial(), RestorePrerequisites::is_trial)
-    {
+    let list = list.as_ref();
+    let missing = list.map_or_default(RestorePrerequisites::missing);
+    if list.map_or(instance.is_trial(), RestorePrerequisites::is_trial) {
         let token = if missing.is_empty() {
             ""
         } else {
@@ -354,10 +333,7 @@ pub(crate) fn print_what_to_keep(instance: &Instance, kind: InstanceKind) {
     keep("each holder's key and share, kept by that holder; only a drill verifies these copies");
     keep("the proxy's TLS key, unless you can get a new certificate from the same CA");
 
-    if let Some(hsm) = list
-        .as_ref()
-        .and_then(RestorePrerequisites::irreplaceable_hsm)
-    {
+    if let Some(hsm) = list.and_then(RestorePrerequisites::irreplaceable_hsm) {
         let (what, remedy) = no_backup_warning(hsm);
         print_wrapped("warning: ", &format!("{what}. So {remedy}."));
     }

@@ -16,9 +16,8 @@ use cli_support::{Instance, InstanceArgs, ServerRole};
 use rustls::pki_types::CertificateDer;
 use server_support::certificates::{
     CertificateChain, ChainTrust, ConfiguredCertificate, RenewalRegression, certificates_to_pem,
-    read_certificates,
 };
-use server_support::tls::{PemFileSetting, TlsError, TlsIdentity};
+use server_support::tls::{TlsError, TlsIdentity};
 
 use super::{
     TlsListenerConfig, ensure_issued_by_named_ca, read_cas, read_supplied_identity, refusal,
@@ -228,10 +227,7 @@ fn not_renewed_message(instance: &Instance, listener: &TlsListenerConfig) -> Str
 }
 
 fn covers_host(path: &Path, host: &str) -> Result<bool> {
-    let all = read_certificates(PemFileSetting {
-        key: FLAGS[0],
-        path,
-    })?;
+    let all = super::read_pem(FLAGS[0], path)?;
     let mut each = all.chunks(1).filter_map(CertificateChain::from_peer);
     Ok(each.any(|one| one.covers(host)))
 }

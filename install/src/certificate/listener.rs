@@ -16,7 +16,7 @@ use rustls::crypto::{
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
 use server_support::certificates::{
-    CertificateChain, CertificateRequirements, ConfiguredCertificate, read_certificates,
+    CertificateChain, CertificateRequirements, ConfiguredCertificate,
 };
 use server_support::config::load;
 use server_support::tls::{PemFileSetting, TlsIdentity};
@@ -107,11 +107,8 @@ impl TlsListenerConfig {
     /// The configured chain, even if its key is missing. No backup holds that key.
     pub(crate) fn configured_chain(&self) -> Option<ConfiguredCertificate> {
         let without_key = || {
-            let key = "tls_cert";
-            let path = &self.files[0];
-            Some(self.callers.validate(&CertificateChain::from_peer(
-                &read_certificates(PemFileSetting { key, path }).ok()?,
-            )?))
+            let all = super::read_pem("tls_cert", &self.files[0]).ok()?;
+            Some(self.callers.validate(&CertificateChain::from_peer(&all)?))
         };
         self.configured_certificate().ok().or_else(without_key)
     }

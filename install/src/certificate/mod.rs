@@ -92,7 +92,11 @@ pub(crate) fn read_supplied_identity(
 }
 
 pub(crate) fn read_cas(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let key = "--ca-file";
+    read_pem("--ca-file", path)
+}
+
+/// Reads the certificates in a file. An error calls the file by the flag or the setting `key`.
+pub(crate) fn read_pem(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     Ok(read_certificates(PemFileSetting { key, path })?)
 }
 

@@ -342,8 +342,7 @@ impl<'a> MembershipChange<'a> {
             client::Config::parse(&text, &directory).map_err(failure::from_config_error)?;
         let name = received
             .find_member(&trial)
-            .map(|dta| dta.name.clone())
-            .unwrap_or_default();
+            .map_or_default(|dta| dta.name.clone());
 
         // Whether the D-TA's log is still the old one is a separate question, for `dta login accept-log`.
         let scratch = tempfile::tempdir().map_err(failed)?;

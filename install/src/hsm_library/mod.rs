@@ -106,7 +106,7 @@ fn print_evidence(report: &ProbeReport) {
     }
 }
 
-fn escape_controls(text: &str) -> String {
+pub(crate) fn escape_controls(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {
         match character.is_control() {

@@ -14,7 +14,7 @@ use cli_support::{Instance, InstanceKind, REMOVED_INFIX};
 
 use super::{moved_instance, references};
 use crate::backup::mount::{MOUNT_TABLE, Mount};
-use crate::backup::{file_name, is_unit_of};
+use crate::backup::{file_name, has_extension, is_unit_of};
 
 /// In `/etc/dta`: the directory that all tunnels share.
 const TUNNELS_DIR: &str = "tunnels";
@@ -162,10 +162,7 @@ fn unit_directories(instance: &Instance) -> Result<Vec<PathBuf>> {
     }
 
     directories.retain(|path| {
-        let has_links = path
-            .extension()
-            .is_some_and(|it| it == "wants" || it == "requires");
-        has_links && !is_unit_file(&file_name(path), instance)
+        has_extension(path, &["wants", "requires"]) && !is_unit_file(&file_name(path), instance)
     });
     directories.extend(tops);
     Ok(directories)

@@ -12,7 +12,7 @@ use cli_support::{Instance, InstanceKind};
 
 use super::inventory::Inventory;
 use super::moved_instance::{latest_folder, unfinished_folder};
-use crate::backup::file_name;
+use crate::backup::{file_name, has_extension};
 use crate::login_selector::REQUEST_FILE;
 use crate::steps::dta_command;
 
@@ -120,7 +120,7 @@ fn is_working_file_ending(ending: &str) -> bool {
         || has_start(&["-unlock-", "-admin-", "-domain-"]) && ending.ends_with(".share")
 }
 
-pub(super) fn list(paths: &[PathBuf]) -> String {
+pub(crate) fn list(paths: &[PathBuf]) -> String {
     Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ")
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn ensure_no_removal_under_way(instance: &Instance) -> Result {
 fn setup_drop_ins(inventory: &Inventory) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for path in &inventory.in_place {
-        if path.extension().is_some_and(|it| it == "d") {
+        if has_extension(path, &["d"]) {
             found.extend(entries(path)?);
         }
     }

@@ -12,6 +12,7 @@ use operator_protocol::log_names::AUDIT_DIR;
 
 use super::cannot_look;
 use super::inventory::tunnel_config;
+use crate::backup::has_extension;
 
 pub(super) struct PathReference {
     pub(super) file: PathBuf,
@@ -61,10 +62,7 @@ fn of_others(instance: &Instance) -> Result<Vec<PathReference>> {
 
 /// Every quoted text that looks like a path. This does not parse the file, so that a typing error in it hides no path.
 pub(super) fn in_file(file: &Path) -> Result<Vec<PathReference>> {
-    if file
-        .extension()
-        .is_none_or(|it| it != "toml" && it != "env")
-    {
+    if !has_extension(file, &["toml", "env"]) {
         return Ok(Vec::new());
     }
     // A broken link names nothing.

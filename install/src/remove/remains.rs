@@ -9,7 +9,7 @@ use cli_support::settings::{self, is_same_socket};
 use cli_support::{Instance, ServerRole};
 
 use super::{leftovers, references};
-use crate::backup::{real_path, recovery_key};
+use crate::backup::{has_extension, real_path, recovery_key};
 use crate::hsms;
 
 /// One sentence for each thing that stays. `removed` has the configuration that `instance` had.
@@ -24,7 +24,7 @@ pub(super) fn describe(
     let mut named = BTreeSet::from_iter(recovery_key::secret_key_on_machine(removed));
 
     let mut configs = entries(&removed.config_dir())?;
-    configs.retain(|file| file.extension().is_some_and(|it| it == "toml"));
+    configs.retain(|file| has_extension(file, &["toml"]));
     for file in &configs {
         // A damaged instance must be removable.
         let (Ok(document), Ok(paths)) = (settings::read(file), references::in_file(file)) else {

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use auditor::LogPieces;
-use base::error::{ErrorContext, error_chain, failed, refused, usage};
+use base::error::{ErrorContext, error_chain, refused, usage};
 use base::files::{self, FileVisibility, low_level};
 use base::{Error, Hash, Result};
 use ceremony::cli::backup::unusable_backup;
@@ -118,14 +118,11 @@ impl BackupSource {
 
     /// The backup's state digest, or else that of its folder's last backup.
     pub(super) fn fingerprint(&self) -> Option<Hash> {
-        match &self.index {
-            Some(signed) => Some(signed.index.fingerprint),
-            None => Some(
-                BackupStampFile::LastBackup
-                    .read(self.folder.as_ref()?)?
-                    .fingerprint,
-            ),
+        if let Some(signed) = &self.index {
+            return Some(signed.index.fingerprint);
         }
+        let last = BackupStampFile::LastBackup.read(self.folder.as_ref()?)?;
+        Some(last.fingerprint)
     }
 
     /// Reads the configuration, and checks it and the state against each other and against the index. Asks for a login
@@ -136,7 +133,7 @@ impl BackupSource {
         };
 
         let bytes = low_level::read_regular(file, MAX_CONFIGURATION_LEN)
-            .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))?;
+            .map_err(backup::read_error(file))?;
         let hash = base::sha256(&bytes);
         let json = match self.kind {
             InstanceKind::Dta => bytes.into(),
@@ -238,12 +235,8 @@ impl BackupSource {
         }
 
         // Release 0.10.0 kept whole logs. A backup from before an earlier restore belongs to one of the old ones.
-        for directory in [
-            vec![folder.to_owned()],
-            entries(&folder.join(OLD_LOGS_DIR))?,
-        ]
-        .concat()
-        {
+        let old = entries(&folder.join(OLD_LOGS_DIR))?;
+        for directory in std::iter::once(folder.to_owned()).chain(old) {
             for log in LOG_DIRS.map(|name| directory.join(name)) {
                 let mut shards = entries(&directory.join(AUDIT_DIR))?;
                 // A restore needs no archived shard, and reading them all can take long.

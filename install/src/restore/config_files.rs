@@ -16,6 +16,7 @@ use cli_support::{
 };
 
 use crate::backup::{BackedUpFile, ConfigBackup, PathRewrites};
+use crate::hsm_library::escape_controls;
 
 const ROOT: &str = "root";
 
@@ -147,7 +148,7 @@ pub(super) fn print(instance: &Instance, configuration: &ConfigBackup, rewrites:
         let ending = entry.path.extension().and_then(|it| it.to_str());
         if !is_program && matches!(ending, Some("pem" | "request" | "vkey" | "old" | "plan")) {
             let name = path.strip_prefix(instance.config_dir()).unwrap_or(&path);
-            inert.push(escape(&name.to_string_lossy()));
+            inert.push(escape_controls(&name.to_string_lossy()));
             continue;
         }
 
@@ -186,7 +187,7 @@ fn unusual_lines(text: &str, usual: &str, is_program: bool) -> Vec<String> {
         false => significant_lines(text),
     };
     lines.retain(|line| !line.is_empty() && !usual.contains(line));
-    lines.into_iter().map(escape).collect()
+    lines.into_iter().map(escape_controls).collect()
 }
 
 /// The keys that the `usual` text sets, and `text` does not.
@@ -214,13 +215,6 @@ fn significant_lines(text: &str) -> Vec<&str> {
 
 fn key_of(line: &str) -> &str {
     line.split_once('=').map_or(line, |(key, _)| key.trim_end())
-}
-
-fn escape(text: &str) -> String {
-    String::from_iter(text.chars().map(|it| match it.is_control() {
-        true => it.escape_debug().to_string(),
-        false => it.to_string(),
-    }))
 }
 
 #[cfg(test)]

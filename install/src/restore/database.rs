@@ -137,27 +137,25 @@ pub(super) fn dry_run(
 /// Says from which time on changes must be repeated, if the restore has halted the sign-ins.
 pub(super) fn warn_of_halt(restored: &LoginRestoreReport) {
     if let Some(alarm) = restored.rollback.filter(|alarm| alarm.halts) {
-        let warning = format!(
-            "{}, and may have taken somebody's access away, so nobody can sign in yet. Once the verifier runs, \
+        eprintln!(
+            "warning: {}, and may have taken somebody's access away, so nobody can sign in yet. Once the verifier runs, \
              repeat those changes. Then run `dta login acknowledge`.",
             alarm.describe_loss()
         );
-        terminal_io::print_stderr(&format!("warning: {warning}\n"));
     }
 }
 
 fn print_summary(restored: &LoginRestoreReport) {
-    let note = |line: &str| terminal_io::print_stderr(&format!("{line}\n"));
     println!(
         "restored {}; invitations and sessions have ended",
         pluralise(restored.users, "user")
     );
 
     if !restored.verified {
-        note(
+        eprintln!(
             "warning: its rows were not checked against MACs; compare `dta user list` with your own records",
         );
-        note(
+        eprintln!(
             "If the login service's keys were rotated since this backup, devices that were revoked before that \
              change can sign in again. Revoke them, and check that the old customer is suspended \
              (docs/guide/operations/restore-login.md).",
@@ -166,14 +164,14 @@ fn print_summary(restored: &LoginRestoreReport) {
 
     let carried = &restored.carried_over;
     if !carried.users.is_empty() {
-        note(&format!(
+        eprintln!(
             "These users keep the restrictions that the previous database had for them or their devices: {}. To \
              drop those, restore again with --discard-restrictions.",
             carried.users.join(", ")
-        ));
+        );
     }
     if carried.from_older {
-        note(
+        eprintln!(
             "warning: the previous database is older than this backup. The rights that it lacked were taken away, even \
              if they were granted later, and it may not have known every restriction. If you had restored the wrong \
              backup, restore this one again with --discard-restrictions, and repeat the restrictions made since",
@@ -182,13 +180,13 @@ fn print_summary(restored: &LoginRestoreReport) {
     warn_of_halt(restored);
 
     if let Some(path) = &restored.replaced {
-        note(&format!(
+        eprintln!(
             "The previous database is now {}. Delete it once you have checked the restore.",
             path.display()
-        ));
+        );
     }
-    note(
+    eprintln!(
         "Start the verifier. Then import your list of users again, since the backup may be out of date.",
     );
-    note("With a group of D-TAs, also run `dta request revocations --sync` once.");
+    eprintln!("With a group of D-TAs, also run `dta request revocations --sync` once.");
 }

@@ -31,7 +31,7 @@ use super::old_log::RestoredLogStart;
 use super::progress::{DtaFacts, DtaStep, RestoreStage, manifest_to_unlock, next_for_dta};
 use super::state_swap::{STATE_FILE, StagingDirs};
 use super::{InstanceRestore, RestoreArgs, config_files, print_losses};
-use crate::backup::{ConfigBackup, VKEY_FILE, print_what_to_keep};
+use crate::backup::{ConfigBackup, VKEY_FILE, has_extension, print_what_to_keep};
 use crate::facts;
 use crate::hsms::other_sockets;
 use crate::intent::INTENT_FILE;
@@ -388,22 +388,17 @@ impl<'a> DtaRestore<'a> {
     /// Refuses to replace a running D-TA or another D-TA. A state that still opens is replaced only if a flag asks for
     /// that.
     fn ensure_replaceable(&self) -> Result {
-        let Self {
-            restore,
-            instance,
-            flags,
-            ..
-        } = *self;
+        let restore = self.restore;
         let other_dta_error = || {
             conflict(format!(
                 "{} on this machine is not the D-TA in this backup; nothing was changed",
-                instance.name
+                self.instance.name
             ))
             .remedy_is("use that D-TA's own backup, or restore this backup as a separate instance")
         };
 
         let own_anchor = self.anchor_file();
-        let is_checkpoint = |file: &PathBuf| file.extension().is_some_and(|it| it == "checkpoint");
+        let is_checkpoint = |file: &PathBuf| has_extension(file, &["checkpoint"]);
         if restore.was_set_up()?
             && !facts::exists(&own_anchor)?
             && entries(&self.anchor)?.iter().any(is_checkpoint)
@@ -419,17 +414,17 @@ impl<'a> DtaRestore<'a> {
                     .with_remedy(status.hsm_remedy.as_deref()));
             }
             // The restore stops an authority by itself only if that has lost its HSM.
-            if !(flags.new_hsm && instance.has_systemd() && status.hsm_reason.is_some()) {
+            if !(self.flags.new_hsm && self.instance.has_systemd() && status.hsm_reason.is_some()) {
                 return Err(restore.already_exists_error().remedy_is(format!(
                     "the D-TA's authority is running. Unlock it with `dta unlock`, or run `dta doctor` to find \
                      other problems. To discard its current state, first run `dta backup` if the D-TA is unlocked. \
                      Then stop {}, and run the same command again",
-                    InstanceKind::Dta.systemd_target(&instance.name)
+                    InstanceKind::Dta.systemd_target(&self.instance.name)
                 )));
             }
             manifest_chain(&self.socket)?
         } else if facts::exists(&state_dir.join(STATE_FILE))? {
-            match facts::state_chain(instance, state_dir)? {
+            match facts::state_chain(self.instance, state_dir)? {
                 Ok(chain) => chain,
                 Err(error) if is_corruption(&error) => {
                     print_wrapped(
@@ -453,7 +448,7 @@ impl<'a> DtaRestore<'a> {
             return Err(other_dta_error());
         }
 
-        if flags.replace {
+        if self.flags.replace {
             return Ok(());
         }
         if chain.manifests().len() > self.backup.chain().manifests().len() {
@@ -463,7 +458,7 @@ impl<'a> DtaRestore<'a> {
             ));
         }
 
-        if flags.new_hsm {
+        if self.flags.new_hsm {
             return Ok(());
         }
         Err(restore.already_exists_error().remedy_is(

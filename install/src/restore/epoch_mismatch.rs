@@ -20,10 +20,8 @@ impl DtaRestore<'_> {
     pub(super) fn ensure_latest_manifest(&self) -> Result {
         let newest = self.backups_in_folder().pop();
         let in_folder = newest.and_then(|set| chain_of(&set));
-        let running = manifest_chain(&OperatorSocketArgs::from_path(
-            self.instance.operator_socket(),
-        ))
-        .ok();
+        let socket = OperatorSocketArgs::from_path(self.instance.operator_socket());
+        let running = manifest_chain(&socket).ok();
 
         let own = self.backup.chain();
         let restored =
@@ -70,13 +68,10 @@ impl DtaRestore<'_> {
         // The token has just accepted this PIN, so the login costs no attempt.
         let child = spawn_hsm(&self.hsm_instance().ok()?.config_file(ServerRole::Hsm)).ok()?;
         let labels = child.client().list_keys(SEAL_KEY_PREFIX).ok()?;
+        let has_label = |name: &str| labels.iter().any(|label| label.as_str() == name);
         let is_on_token = |chain: &ManifestChain| {
             let mut keys = chain.current().hsm_keys.iter();
-            keys.any(|key| {
-                labels
-                    .iter()
-                    .any(|label| label.as_str() == key.key_label.as_str())
-            })
+            keys.any(|key| has_label(key.key_label.as_str()))
         };
 
         let own = self.backup.chain();
@@ -105,9 +100,7 @@ impl DtaRestore<'_> {
     /// The folder's backups, oldest first.
     fn backups_in_folder(&self) -> Vec<BackupSet> {
         let folder = self.restore.source.folder.as_deref();
-        folder
-            .and_then(|folder| BackupSet::list(folder).ok())
-            .unwrap_or_default()
+        folder.map_or_default(|folder| BackupSet::list(folder).unwrap_or_default())
     }
 }
 

@@ -144,14 +144,9 @@ impl DtaRestore<'_> {
 
     /// Begins an error's remedy with the files that the old machine had, and that neither the backup nor this machine has.
     fn name_missing_files(&self, error: Error) -> Error {
-        let paths = self
-            .restore
-            .configuration
-            .left_out
-            .iter()
-            .map(|it| &it.path);
-        let missing = paths.filter(|path| !facts::exists(path).unwrap_or(false));
-        let missing = Vec::from_iter(missing.map(|path| format!("{path:?}")));
+        let left_out = self.restore.configuration.left_out.iter();
+        let missing = left_out.filter(|it| !facts::exists(&it.path).unwrap_or(false));
+        let missing = Vec::from_iter(missing.map(|it| format!("{:?}", it.path)));
         if missing.is_empty() {
             return error;
         }
@@ -252,19 +247,15 @@ impl DtaRestore<'_> {
                 Some(format!("dta-recovery-{}", self.next_epoch())),
             ));
         } else if keys.is_empty() && terminal_io::can_ask() && !self.restore.args.yes {
-            let module = |text: &str| parse_module(text).map(|it| it.display().to_string());
-            keys.push(ask_setting(
-                instance,
-                "module",
-                "PKCS#11 library of the new HSM",
-                module,
-            )?);
-            keys.push(ask_setting(
+            let parse = |text: &str| parse_module(text).map(|it| it.display().to_string());
+            let module = ask_setting(instance, "module", "PKCS#11 library of the new HSM", parse)?;
+            let label = ask_setting(
                 instance,
                 "token_label",
                 "label of its token",
                 parse_token_label,
-            )?);
+            )?;
+            keys.extend([("module", Some(module)), ("token_label", Some(label))]);
         }
 
         // A vendor's backup stands in for its original only on the device for which that was set.
@@ -329,24 +320,16 @@ impl DtaRestore<'_> {
 
 fn ask_setting(
     instance: &Instance,
-    key: &'static str,
+    key: &str,
     what: &str,
     parse: fn(&str) -> Result<String, String>,
-) -> Result<(&'static str, Option<String>)> {
+) -> Result<String> {
     let before = instance
         .setting(ServerRole::Hsm, key)?
         .pop()
         .unwrap_or_default();
     let or_as_before = |text: &str| parse(if text.is_empty() { &before } else { text });
-    Ok((
-        key,
-        Some(flag_or_prompt(
-            None,
-            &format!("{what} [{before}]: "),
-            NEW_HSM,
-            or_as_before,
-        )?),
-    ))
+    flag_or_prompt(None, &format!("{what} [{before}]: "), NEW_HSM, or_as_before)
 }
 
 fn ensure_token_directory(instance: &Instance) -> Result {
@@ -366,10 +349,9 @@ fn ensure_token_directory(instance: &Instance) -> Result {
 }
 
 fn pin_file(instance: &Instance) -> Result<PathBuf> {
-    Ok(
-        match hsm::Config::read(&instance.config_file(ServerRole::Hsm))?.pin_file {
-            HsmPinSource::File(file) => file,
-            HsmPinSource::Credential(name) => instance.etc(&name),
-        },
-    )
+    let config = hsm::Config::read(&instance.config_file(ServerRole::Hsm))?;
+    Ok(match config.pin_file {
+        HsmPinSource::File(file) => file,
+        HsmPinSource::Credential(name) => instance.etc(&name),
+    })
 }

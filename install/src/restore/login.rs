@@ -73,7 +73,9 @@ impl InstanceRestore<'_> {
         next_for_login(self.intent().as_ref(), &facts, done)?.ok_or_else(|| {
             self.already_exists_error().remedy_is(format!(
                 "if the login service now runs on another machine, do not restore it here. Otherwise, to replace \
-                 its database, stop the verifier, and run `dta restore {}{}`",base::paths::shell_quote(&self.source.state),steps::instance_flags(&self.instance)
+                 its database, stop the verifier, and run `dta restore {}{}`",
+                base::paths::shell_quote(&self.source.state),
+                steps::instance_flags(&self.instance)
             ))
         })
     }

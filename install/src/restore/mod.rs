@@ -47,6 +47,7 @@ use crate::certificate::TlsListenerConfig;
 use crate::doctor::FindingLevel;
 use crate::hsm_library::RecordedAccess;
 use crate::intent::{Intent, IntentRecord, RestoreIntent};
+use crate::remove::leftovers;
 use crate::{facts, steps};
 
 /// The ending that the destination's setting and `copy-backup` get below another root, so that a practice restore never
@@ -107,11 +108,8 @@ impl<'a> InstanceRestore<'a> {
         let hash = base::sha256(&json);
         configuration.exclude_other_services(&args.instance.root);
         let name = &configuration.name;
-        if args
-            .instance
-            .name
-            .as_ref()
-            .is_some_and(|given| given != name)
+        if let Some(given) = &args.instance.name
+            && given != name
         {
             return Err(usage(format!(
                 "this is a backup of {name}, and an instance cannot be renamed"
@@ -123,7 +121,7 @@ impl<'a> InstanceRestore<'a> {
             Instance::at(name, &args.instance.root)
         } else {
             let instance = Instance::new(name, &args.instance.root, source.kind.users())?;
-            crate::remove::leftovers::ensure_no_removal_under_way(&instance)?;
+            leftovers::ensure_no_removal_under_way(&instance)?;
             instance
         };
 
@@ -270,11 +268,10 @@ impl<'a> InstanceRestore<'a> {
 
     /// Whether the instance's configuration is the machine's own, and does not come from a restore.
     fn was_set_up(&self) -> Result<bool> {
+        let config = self.instance.config_file(self.source.kind.role());
         match self.intent() {
             Some(intent) => Ok(intent.was_set_up),
-            None => Ok(facts::exists(
-                &self.instance.config_file(self.source.kind.role()),
-            )?),
+            None => Ok(facts::exists(&config)?),
         }
     }
 
@@ -310,7 +307,7 @@ impl<'a> InstanceRestore<'a> {
         let mut files = self.differing_files();
         if !self.is_second_attempt() {
             files.retain(|file| {
-                file.extension().is_some_and(|it| it == "toml") && settings::read(file).is_err()
+                backup::has_extension(file, &["toml"]) && settings::read(file).is_err()
             });
         }
         files
@@ -362,7 +359,8 @@ impl<'a> InstanceRestore<'a> {
     fn ask_consent(&self) -> Result {
         self.ensure_no_better_backup()?;
 
-        for entry in &self.configuration.files {
+        let files = &self.configuration.files;
+        for entry in files {
             if let Some(from) = &entry.from {
                 let to = self.instance.root.join(&entry.path);
                 print_wrapped(
@@ -375,11 +373,7 @@ impl<'a> InstanceRestore<'a> {
             print_wrapped("note: ", &format!("{from:?} is restored as {to}."));
         }
 
-        let mut names = self
-            .configuration
-            .files
-            .iter()
-            .map(|it| backup::file_name(&it.path));
+        let mut names = files.iter().map(|it| backup::file_name(&it.path));
         if let Some(name) = names.find(|name| name.ends_with(DISABLED)) {
             let note = format!(
                 "the off-site backup is turned off, in {name}, because this may be a practice restore. If it is not, \
@@ -393,8 +387,7 @@ impl<'a> InstanceRestore<'a> {
         kept.retain(|file| !displaced.contains(file));
         for (files, fate) in [(displaced, "are moved aside"), (kept, "stay")] {
             if !files.is_empty() {
-                let list =
-                    Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(", ");
+                let list = leftovers::list(&files);
                 print_wrapped(
                     "note: ",
                     &format!("these files differ from the backup's, and {fate}: {list}"),

@@ -12,7 +12,7 @@ use cli_support::instance_files::entries;
 use cli_support::terminal_io::{self, RequiredInput, print_wrapped};
 
 use super::dta::DtaRestore;
-use crate::backup::VKEY_FILE;
+use crate::backup::{VKEY_FILE, has_extension};
 use crate::facts;
 use crate::guided::plan::{CeremonyPlanner, ParticipantArgs, RecoveryTarget};
 use crate::setup_args::{existing_file, flag_or_prompt};
@@ -198,7 +198,7 @@ impl DtaRestore<'_> {
             instance.etc(VKEY_FILE).display()
         ));
         for request in entries(&instance.config_dir()).unwrap_or_default() {
-            if request.extension().is_some_and(|it| it == "request") {
+            if has_extension(&request, &["request"]) {
                 next(&format!(
                     "run `dta customer accept {}{}`. That login service's operator passes the answer \
                      file to `dta login change`.",

@@ -75,10 +75,8 @@ fn ensure_ready_for_key_change(status: &VerifierStatus, is_stolen: bool) -> Resu
     };
     let counts = &status.counts;
 
-    if status
-        .cluster
-        .as_ref()
-        .is_some_and(|cluster| !cluster.agrees())
+    if let Some(cluster) = &status.cluster
+        && !cluster.agrees()
     {
         return refusal(
             "the verifiers differ in their release or their settings",

@@ -98,9 +98,7 @@ pub(super) fn print_summary(
         }));
     }
 
-    let until = last_day
-        .map(|day| format!(" Devices can migrate until {day}."))
-        .unwrap_or_default();
+    let until = last_day.map_or_default(|day| format!(" Devices can migrate until {day}."));
     print_wrapped(
         "",
         &format!(
