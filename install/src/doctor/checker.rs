@@ -136,6 +136,11 @@ impl InstanceChecker<'_> {
         );
     }
 
+    /// Records something that the caller may not look at.
+    pub(super) fn record_needs_root(&mut self, topic: DoctorTopic, what: impl ToString) {
+        self.warn(topic, what, "run this command as root");
+    }
+
     pub(super) fn record_ok(&mut self, topic: DoctorTopic, what: impl ToString) {
         self.record(FindingLevel::Ok, topic, what, "");
     }

@@ -95,7 +95,8 @@ impl InstanceChecker<'_> {
     }
 
     fn check_proxy_settings(&mut self, proxy: &proxy::Config) {
-        self.check_public_certificate(ServerRole::Proxy);
+        let role = ServerRole::Proxy;
+        self.check_public_certificate(role);
         self.check_link_certificates(proxy::link_certificates(proxy));
 
         let link = [
@@ -103,56 +104,37 @@ impl InstanceChecker<'_> {
             &proxy.authority_key,
             &proxy.authority_ca,
         ];
-        self.check_link_files(ServerRole::Proxy, link);
+        self.check_link_files(role, link);
 
-        self.check_limit(
-            ServerRole::Proxy,
-            "LimitNOFILE",
-            Resource::Nofile,
-            proxy.needed_files(),
-        );
-        self.check_socket_unit(ServerRole::Proxy, "listen", proxy.listen);
+        self.check_limit(role, "LimitNOFILE", Resource::Nofile, proxy.needed_files());
+        self.check_socket_unit(role, "listen", proxy.listen);
     }
 
     fn check_authority(&mut self, config: &authority::Config, proxy: Option<&proxy::Config>) {
+        let role = ServerRole::Authority;
         self.check_link_certificates(authority::certificates(config));
         let link = [
             &config.proxy_tls_cert,
             &config.proxy_tls_key,
             &config.proxy_ca,
         ];
-        self.check_link_files(ServerRole::Authority, link);
+        self.check_link_files(role, link);
 
         self.check_limit(
-            ServerRole::Authority,
+            role,
             "LimitNOFILE",
             Resource::Nofile,
             authority::NEEDED_FILES,
         );
-        self.check_limit(
-            ServerRole::Authority,
-            "LimitMEMLOCK",
-            Resource::Memlock,
-            4 << 20,
-        );
+        self.check_limit(role, "LimitMEMLOCK", Resource::Memlock, 4 << 20);
         if let Some(address) = config.monitor_listen {
-            self.check_socket_unit(ServerRole::Authority, "monitor_listen", address.get());
+            self.check_socket_unit(role, "monitor_listen", address.get());
         }
 
-        let state = self.check_data_directory(
-            ServerRole::Authority,
-            &config.state_dir,
-            1_024,
-            0o077,
-            ARCHIVE_REMEDY,
-        );
-        let anchor = self.check_data_directory(
-            ServerRole::Authority,
-            &config.anchor_dir,
-            1,
-            0o002,
-            FREE_SPACE_REMEDY,
-        );
+        let state =
+            self.check_data_directory(role, &config.state_dir, 1_024, 0o077, ARCHIVE_REMEDY);
+        let anchor =
+            self.check_data_directory(role, &config.anchor_dir, 1, 0o002, FREE_SPACE_REMEDY);
         if state.is_some() && state == anchor {
             let step = match self.is_in_containers() {
                 true => "put the volume `anchor` on another disk",

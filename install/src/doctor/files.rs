@@ -72,11 +72,9 @@ impl InstanceChecker<'_> {
                 DoctorTopic::Permissions,
                 format!("{shown} belongs to user {owner}"),
             ),
-            _ => self.warn(
-                DoctorTopic::Permissions,
-                format!("cannot inspect {shown}"),
-                "run this command as root",
-            ),
+            _ => {
+                self.record_needs_root(DoctorTopic::Permissions, format!("cannot inspect {shown}"))
+            }
         }
 
         let free = free.unwrap_or(0) >> 20;

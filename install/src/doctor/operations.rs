@@ -44,7 +44,7 @@ impl InstanceChecker<'_> {
         let path = instance.backup_folder(kind);
         let shown = path.display().to_string();
 
-        let Some(folder) = with_timeout(move || BackupFolderStatus::read(&path, live)) else {
+        let Some(folder) = with_timeout(move || BackupFolderStatus::read(&path, kind, live)) else {
             return self.fail(
                 DoctorTopic::Disk,
                 format!("{shown} is not responding"),
@@ -52,20 +52,16 @@ impl InstanceChecker<'_> {
             );
         };
         if folder.is_unreadable {
-            return self.warn(
-                DoctorTopic::Backup,
-                format!("cannot inspect {shown}"),
-                "run this command as root",
-            );
+            return self.record_needs_root(DoctorTopic::Backup, format!("cannot inspect {shown}"));
         }
 
-        self.check_last_stamp(&folder, instance, kind);
+        self.check_last_stamp(&folder, instance);
         if let Some(what) = folder.dta_backup_len.and_then(size_warning) {
             let remedy = "add new customers to another instance (docs/reference/limits.md)";
             self.warn(DoctorTopic::Backup, what, remedy);
         }
         if off_site::is_set_up(instance, kind) {
-            self.check_off_site(&folder, instance, kind);
+            self.check_off_site(&folder, instance);
         } else {
             let remedy = match self.is_in_containers() {
                 true => "have the host copy the volume `backups` off this machine every night, and then run \
@@ -188,6 +184,7 @@ impl InstanceChecker<'_> {
 
 /// What the doctor has read of a backup folder.
 struct BackupFolderStatus {
+    kind: InstanceKind,
     live: LiveStateSummary,
     is_unreadable: bool,
     /// The stamp's age in hours, and whether its backup has the last change.
@@ -200,7 +197,7 @@ struct BackupFolderStatus {
 }
 
 impl BackupFolderStatus {
-    fn read(path: &Path, live: LiveStateSummary) -> Self {
+    fn read(path: &Path, kind: InstanceKind, live: LiveStateSummary) -> Self {
         let read = |stamp: BackupStampFile| {
             Some((
                 stamp.age(path)?.as_secs() / 3_600,
@@ -219,18 +216,15 @@ impl BackupFolderStatus {
                 .map(|it| (it.age().as_secs() / 3_600, live.compare(it.fingerprint))),
             is_copy_local: copy.read(path).is_some_and(|stamp| stamp.local),
             dta_backup_len: dta_backup_len(path),
+            kind,
             live,
         }
     }
 }
 
 impl InstanceChecker<'_> {
-    fn check_last_stamp(
-        &mut self,
-        folder: &BackupFolderStatus,
-        instance: &Instance,
-        kind: InstanceKind,
-    ) {
+    fn check_last_stamp(&mut self, folder: &BackupFolderStatus, instance: &Instance) {
+        let kind = folder.kind;
         let topic = DoctorTopic::Backup;
         if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
             let what = "the backups do not include the login service's secrets, and cannot be restored without them";
@@ -268,17 +262,13 @@ impl InstanceChecker<'_> {
                 let hint = self.backup_schedule_hint();
                 self.warn(topic, age, format!("run `{remedy}`, and {hint}"));
             }
-            BackupFreshness::Unknown => self.record_unknown(topic, folder, kind, &remedy),
+            BackupFreshness::Unknown => self.record_unknown(topic, folder, &remedy),
             BackupFreshness::Current => self.record_ok(topic, age),
         }
     }
 
-    fn check_off_site(
-        &mut self,
-        folder: &BackupFolderStatus,
-        instance: &Instance,
-        kind: InstanceKind,
-    ) {
+    fn check_off_site(&mut self, folder: &BackupFolderStatus, instance: &Instance) {
+        let kind = folder.kind;
         let topic = DoctorTopic::Copy;
         // The stamp shows only that the destination had the backup once.
         if let Err(error) = off_site::check_copy(instance, kind, DISK_TIMEOUT) {
@@ -325,27 +315,21 @@ impl InstanceChecker<'_> {
                 self.fail(topic, what, remedy);
             }
             _ if hours >= MAX_BACKUP_AGE_HOURS => self.warn(topic, age, remedy),
-            BackupFreshness::Unknown => self.record_unknown(topic, folder, kind, &remedy),
+            BackupFreshness::Unknown => self.record_unknown(topic, folder, &remedy),
             BackupFreshness::Current => self.record_ok(topic, age),
         }
     }
 
     /// Records a backup of unknown freshness. `renewal` is the remedy that writes a new stamp.
-    fn record_unknown(
-        &mut self,
-        topic: DoctorTopic,
-        folder: &BackupFolderStatus,
-        kind: InstanceKind,
-        renewal: &str,
-    ) {
-        let remedy = match (folder.live.state_digest, kind) {
+    fn record_unknown(&mut self, topic: DoctorTopic, folder: &BackupFolderStatus, renewal: &str) {
+        let remedy = match (folder.live.state_digest, folder.kind) {
             (Some(_), _) => renewal,
             (None, InstanceKind::Dta) => {
                 "upgrade the authority to this release (docs/guide/operations/upgrade.md)"
             }
             (None, InstanceKind::Login) => "run this command as root",
         };
-        let change = last_change(kind);
+        let change = last_change(folder.kind);
         let what = format!("cannot tell whether the last backup includes {change}");
         self.warn(topic, what, remedy);
     }
@@ -400,13 +384,8 @@ fn is_intact(folder: &Path) -> bool {
 
 fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
     let reply = fetch_from_monitor(address, "/health")?;
-    reply
-        .headers()
-        .get(LAST_SCRAPE_HEADER)?
-        .to_str()
-        .ok()?
-        .parse()
-        .ok()
+    let seconds = reply.headers().get(LAST_SCRAPE_HEADER)?;
+    seconds.to_str().ok()?.parse().ok()
 }
 
 /// Where this machine reaches a listener. One on `[::]` accepts IPv4 too.

@@ -130,11 +130,7 @@ impl InstanceChecker<'_> {
             ])
             .output();
         let Some(output) = output.ok().filter(|output| output.status.success()) else {
-            return self.warn(
-                TOPIC,
-                "cannot query systemd for failed units",
-                "run this command as root",
-            );
+            return self.record_needs_root(TOPIC, "cannot query systemd for failed units");
         };
 
         let output = String::from_utf8_lossy(&output.stdout);

@@ -101,7 +101,7 @@ impl InstanceChecker<'_> {
         let folder = instance.backup_folder(InstanceKind::Dta).read_dir();
         if folder.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
             let what = "cannot tell which items are kept off-site";
-            return self.warn(TOPIC, what, "run this command as root");
+            return self.record_needs_root(TOPIC, what);
         }
 
         let missing = list.missing();
