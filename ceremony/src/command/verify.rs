@@ -179,7 +179,7 @@ fn read_copy(directory: &Path) -> Result<Vec<(CeremonyRecords, ManifestChain)>> 
     if chains.is_empty() {
         let shown = directory.display();
         return Err(usage(format!("{shown} is not a directory with a D-TA's records"))
-            .remedy_is("name the `records` that `dta audit archive --log FOLDER` unpacks from a backup, or pass a transcript with --manifest and --plan"));
+            .remedy_is("name the `records` that `dta audit archive --log FOLDER --out DIR` unpacks from a backup, or pass a transcript with --manifest and --plan"));
     }
 
     let continued = Vec::from_iter(chains.iter().filter_map(|it| it.current().predecessor));

@@ -206,7 +206,7 @@ impl LogPieces {
                 tiles.push(entry)?;
             }
         }
-        if tiles.size() != self.begin || self.hashes.size() % (TILE_WIDTH * HASH_LEN) != 0 {
+        if tiles.size() != self.begin || !self.hashes.size().is_multiple_of(TILE_WIDTH * HASH_LEN) {
             return Err(ErrorKind::InvalidData.into());
         }
 

@@ -252,10 +252,7 @@ fn a_visit_opens_the_key_only_for_a_request_that_passes_the_checks_without_it() 
 fn a_commit_counts_only_if_the_authority_switched_to_the_signed_manifest() {
     let commit = |claims: &AuthorityClaims| {
         let folder = CommandFolder::new();
-        // The off-site backup passes its check.
-        let mut replies = claims.open_and_then(json!({}));
-        replies.push(claims.papers());
-        folder.serve(replies);
+        folder.serve(claims.open_and_then(claims.papers()));
         run_ceremony(folder.parse("reshare --commit --out @out --socket @socket"))
     };
 
