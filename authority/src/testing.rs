@@ -232,7 +232,7 @@ impl StateFixture {
         let secret =
             quorum::QuorumSecret::random(&mut getrandom::rand_core::UnwrapErr(getrandom::SysRng));
         controller.acquire().phase =
-            AuthorityPhase::Unlocked(UnlockedPhase::new(self.key, &secret));
+            AuthorityPhase::Unlocked(Box::new(UnlockedPhase::new(self.key, &secret)));
         let setup = IssuerComponents {
             names: self.names.clone(),
             details: AuthorityDetails {

@@ -94,7 +94,7 @@ impl Controller {
         if let Some(next) = signed_change.next_phase {
             // The shares that a drill is waiting for no longer open this D-TA.
             self.close_drill(controller, "superseded");
-            controller.phase = AuthorityPhase::Unlocked(next);
+            controller.phase = AuthorityPhase::Unlocked(Box::new(next));
         }
         self.shared.status.update_manifests(&controller.state);
         self.record_phase(&controller.phase);

@@ -198,7 +198,8 @@ impl Controller {
         self.shared.checkpointer.store_now();
 
         self.shared.vault.unseal(keyring);
-        controller.phase = AuthorityPhase::Unlocked(UnlockedPhase::new(key, &unlock_secret));
+        controller.phase =
+            AuthorityPhase::Unlocked(Box::new(UnlockedPhase::new(key, &unlock_secret)));
         self.record_phase(&controller.phase);
         self.publish_snapshot();
         tracing::info!("unlocked");

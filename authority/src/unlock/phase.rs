@@ -21,7 +21,7 @@ use crate::hsm::token::with_remedy;
 pub(crate) enum AuthorityPhase {
     Sealed(SealedPhase),
     Unlocking(ShareCollectionSession),
-    Unlocked(UnlockedPhase),
+    Unlocked(Box<UnlockedPhase>),
     /// The process is shutting down, and starts nothing new.
     Stopping,
 }
