@@ -53,7 +53,12 @@ fn every_command_of_the_operations_guide_works() {
         "## A D-TA does not",
     );
     let (_, archive) = commands_around("reference/dta/audit.md", "## Archiving the log");
-    let pages = OPERATIONS.map(commands).concat() + &repair + &archive;
+    // The recipe for restic needs a backup host, so tests/package/destinations.sh follows it.
+    let of_page = |page| match page {
+        "guide/operations/backup.md" => commands_around(page, "## After a change").1,
+        _ => commands(page),
+    };
+    let pages = OPERATIONS.map(of_page).concat() + &repair + &archive;
     let filled = pages
         .replace("ORDER", "next.signed")
         .replace("KEYID", &keyid)

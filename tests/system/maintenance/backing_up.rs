@@ -112,7 +112,7 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_off_site_ba
 
     let copy_and_note = || {
         east.copy();
-        east.sh(&format!("diff -r -x last-copy {FOLDER} ../away/east"))
+        east.sh(&format!("diff -r -x 'last-*' {FOLDER} ../away/east"))
             .ok();
         east.sh("dta restore ../away/east --check; find ../away/ -type f -exec sha256sum {} + | cut -c-64 | tee now >>ever").ok();
         assert_eq!(east.sh("grep -vxFf now ever || true").ok(), "");

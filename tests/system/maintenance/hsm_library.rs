@@ -170,7 +170,16 @@ fn a_restore_grants_what_the_backup_records_only_by_consent() {
     other
         .sh("sed -i 's/ReadWritePaths=\\\\\"-/SupplementaryGroups=shadow\\\\n&/' ../east-kept/folder/*.config")
         .ok();
-    let tampered = other.sh(&restore);
+    assert_output_contains(
+        other.sh(&restore).stderr,
+        "is not the file that was backed up",
+    );
+
+    // Nor does it pass in a folder without signatures.
+    let tampered = other.sh(&format!(
+        "dta audit archive --log ../east-kept/folder --out ../east-kept/folder; rm ../east-kept/folder/*.index
+         {restore} --unsigned-config"
+    ));
     assert_output_contains(
         &tampered.stderr,
         "20-library.conf has been edited, and is not restored",

@@ -265,7 +265,7 @@ fn machine_and_hsm_are_lost_after_a_reshare_and_before_the_hsms_next_backup() {
     let check = format!("dta restore ../away/east --check --without-hsm --backup {earlier}");
     assert_output_contains(
         scenario.east.sh(&check).failed(4),
-        "Decrypting it requires an HSM that still has the seal key of epoch 1",
+        "or an HSM that still has the seal key of epoch 1",
     );
     scenario.run(&format!("{check} --accept-older; rm ../*.holder.seen*"));
     scenario.restore(&format!("{RESTORE_FROM_OFF_SITE} --backup {earlier}"));

@@ -178,10 +178,15 @@ impl LossScenario {
     fn add_customer(&mut self) {
         self.customers += 1;
         let name = format!("shop{}", self.customers);
-        self.run(&format!(
+        let add = format!(
             "mkdir ../{name}; cp etc/dta/east/ca.pem ../{name}; cd ../{name}; dta request new-key --out first.key
              dta customer add {name} --key first.pub --key-file first.key --ca-file ca.pem >customer.toml"
-        ));
+        );
+        let added = self.east.sh(&add);
+        if added.code != 0 {
+            // After a mistake that breaks the copy, the customer waits for it.
+            assert_output_contains(added.stderr, "the new key exists, but only on this machine");
+        }
     }
 
     /// The customers with their commitments. An unlock has compared each master secret with its commitment.
