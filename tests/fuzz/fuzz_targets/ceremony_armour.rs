@@ -3,9 +3,9 @@
 
 use libfuzzer_sys::fuzz_target;
 use operator_protocol::armour::ArmourKind;
-use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::change::hsms::HsmChangeAnswer;
 use operator_protocol::change::reshare::ReshareAnswer;
+use operator_protocol::change::{KeyHistoryFile, ManifestChangeRequest};
 use operator_protocol::session::{SessionRequest, ShareEnvelope};
 use operator_protocol::split_consent::{SplitConsent, SplitConsentRequest};
 
