@@ -1,7 +1,7 @@
 //! The record of what an operator has agreed to do with an instance. It is also the lock that keeps a second run out.
 //!
 //! The record has no stage. Holders can end a restore with `dta unlock`, which knows nothing of this file, so how far an
-//! operation has come follows from the machine's [facts](crate::facts).
+//! operation has come follows from the machine's [facts].
 
 use std::cell::RefCell;
 use std::fs::{self, File, TryLockError};

@@ -70,7 +70,7 @@ impl BackupIndex {
 }
 
 impl SignedIndex {
-    /// Parses an index, and checks its hash and its names. [`Self::is_signed_by`] checks its signature.
+    /// Parses an index, and checks its hash and its names. It does not check the signature.
     pub fn parse(bytes: &[u8]) -> Result<Self> {
         let damaged = || refused("it is truncated or modified");
         let text = str::from_utf8(bytes).map_err(|_| damaged())?;

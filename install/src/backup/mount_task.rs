@@ -1,4 +1,4 @@
-//! All that touches the destination's mount. Each task runs in a child process, under the [watchdog](super::watchdog).
+//! All that touches the destination's mount. Each task runs in a child process, under the [watchdog].
 
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
