@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::error::{refused, usage};
+use base::error::{failed, refused, usage};
 use base::plural::pluralise;
 use cli_support::confirmation::{Question, confirm};
 use cli_support::terminal_io;
@@ -131,7 +131,10 @@ pub(super) fn dry_run(
     trust: BackupTrust,
 ) -> Result<u32> {
     let scratch = super::private_temp_dir(&std::env::temp_dir())?;
-    Ok(database::test_restore(loaded, file, trust, scratch.path())?.users)
+    // A verifier locks its state directory, and `scratch` is locked already.
+    let state = scratch.path().join("state");
+    base::files::create_directories(&state).map_err(failed)?;
+    Ok(database::test_restore(loaded, file, trust, &state)?.users)
 }
 
 /// Says from which time on changes must be repeated, if the restore has halted the sign-ins.
