@@ -14,6 +14,7 @@ use super::copy::read_error;
 use super::copy_program::CopyProgram;
 use super::mount_task::MountTask;
 use super::off_site::lock;
+use super::recovery_key;
 use super::watchdog::STALL_TIMEOUT;
 use crate::writing::remove_if_exists;
 
@@ -60,6 +61,7 @@ impl CopyTarget {
         instance: &Instance,
         kind: InstanceKind,
     ) -> Result<Option<BackupStamp>> {
+        ensure_may_leave(instance, kind)?;
         match self {
             Self::Directory(directory) => {
                 // One copy at a time. The folder's own lock would keep backups out, and a child that hangs would keep
@@ -70,6 +72,15 @@ impl CopyTarget {
             Self::Program(program) => program.run(instance, kind),
         }
     }
+}
+
+/// Refuses a login service whose backups are not encrypted.
+pub(super) fn ensure_may_leave(instance: &Instance, kind: InstanceKind) -> Result {
+    if kind == InstanceKind::Login && !recovery_key::is_configured(instance) {
+        let what = "without a recovery key, the copy would show everybody's name and address";
+        return Err(usage(what).remedy_is(recovery_key::setup_command(instance)));
+    }
+    Ok(())
 }
 
 /// Whether the instance copies to `directory`. A frozen mount is not touched, so a link does not match.

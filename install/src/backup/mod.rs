@@ -114,9 +114,8 @@ pub fn run_backup(
         }
         recovery_key::configure(&instance, file)?;
     }
-    if copy_to.is_some() && kind == InstanceKind::Login && !recovery_key::is_configured(&instance) {
-        let what = "without a recovery key, the copy would show everybody's name and address";
-        return Err(usage(what).remedy_is(recovery_key::setup_command(&instance)));
+    if copy_to.is_some() {
+        copy_target::ensure_may_leave(&instance, kind)?;
     }
     let copy = copy_to.map(|directory| copy_target::set_directory(&instance, kind, directory));
     let copy = copy.transpose()?;

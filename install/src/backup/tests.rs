@@ -48,6 +48,13 @@ fn a_login_service_without_a_recovery_key_begins_no_copy() {
         run_backup(&args, None, Some(&machine.path("mnt")))
     });
     assert!(error.remedy().unwrap().contains("--recovery-key"));
+
+    // Nor does one to a destination that an earlier release has set.
+    let (instance, kind) = super::find_instance_with_folder(&args).unwrap();
+    let target = super::copy_target::CopyTarget::Directory(machine.path("mnt"));
+    machine.assert_refuses("everybody's name", || {
+        target.copy(&instance, kind).map(drop)
+    });
 }
 
 #[test]
